@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::Journal;
 use rollcall_core::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
+use rollcall_core::history::{BlockPool, Recorder};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, RegisterId, Scope};
@@ -17,6 +18,7 @@ use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::ReplyTo;
 use rollcall_core::session::{Event, Session, SessionIdentity};
+use rollcall_core::support::budget::MemoryBudget;
 use rollcall_core::support::tables::Seed;
 
 const SUBSCRIBERS: u32 = 1000;
@@ -77,7 +79,9 @@ impl CountedNode {
     fn new() -> Self {
         let (me, seed) = (NodeCore::default(), Seed(1));
         let session = Session::new(SessionIdentity::new(me, 1, 1), seed);
-        let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
+        let mut data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
+        let pool = BlockPool::new(&MemoryBudget::new(usize::MAX), 1);
+        data.record_history(Recorder::new(pool));
         let now = Now {
             monotonic: Instant(1),
             wall_ms: 1_800_000_000_000,

@@ -15,6 +15,7 @@ use rollcall_core::cluster::exchange::{ToData, Token};
 use rollcall_core::data::journal::Journal;
 use rollcall_core::data::{self, Data};
 use rollcall_core::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
+use rollcall_core::history::{BlockPool, Recorder};
 use rollcall_core::machine::{Instant, Machine, Now};
 use rollcall_core::model::names::{
     ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId, RegisterId, Scope,
@@ -26,6 +27,7 @@ use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::ReplyTo;
 use rollcall_core::session::{self, Session, SessionIdentity};
+use rollcall_core::support::budget::MemoryBudget;
 use rollcall_core::support::tables::Seed;
 
 const NODE: NodeId = NodeId(1);
@@ -152,7 +154,9 @@ impl BenchCore {
     fn on_node(node: NodeId) -> Self {
         let me = NodeCore { node, ..ME };
         let session = Session::new(SessionIdentity::new(me, 1, 1), SEED);
-        let data = Data::new(SEED, DatumVersion::UNKNOWN, Journal::off());
+        let mut data = Data::new(SEED, DatumVersion::UNKNOWN, Journal::off());
+        let pool = BlockPool::new(&MemoryBudget::new(usize::MAX), 1);
+        data.record_history(Recorder::new(pool));
         let options = EngineOptions {
             me,
             cores: 1,
@@ -249,6 +253,12 @@ impl BenchCore {
         let mut pushes = 0;
         loop {
             self.engine.settle();
+            let due_at = self.engine.data().history_due_at();
+            if due_at.is_some_and(|at| at <= self.engine.now().monotonic)
+                && let Some(history) = self.engine.data_mut().history()
+            {
+                history.take_blocks().for_each(drop);
+            }
             if !self.engine.handle_due() && self.engine.output.clients.is_empty() {
                 return pushes;
             }

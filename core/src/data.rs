@@ -16,6 +16,7 @@ mod capacity;
 mod claims;
 pub mod datum;
 mod event;
+mod history;
 mod interests;
 pub mod journal;
 mod memory;
@@ -36,7 +37,8 @@ use std::time::Duration;
 use crate::cluster::exchange::{Denial, Removal, ToData, ToSession};
 use crate::cluster::peer_message::PeerMessage;
 pub use crate::cluster::slots::OwnerReport;
-use crate::cluster::slots::{Slot, SlotTable};
+use crate::cluster::slots::SlotTable;
+use crate::history::{Cause, HintKind, ListEvent};
 use crate::machine::{Instant, Machine, Now};
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
@@ -59,7 +61,7 @@ pub use report::DataReport;
 use retention::protection;
 use retention::restart::{self, RestartHandler};
 use state::ShardState;
-use topology::Topology;
+use topology::{Standalone, Topology};
 
 /// An output of a data shard.
 #[derive(Debug)]
@@ -344,6 +346,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             Event::ReserveInList(data_info_id, bytes) => {
                 self.state.capacity.reserve_in_list(data_info_id, bytes);
             }
+            Event::Cause(hint) => self.state.history.on_hint(now.monotonic, hint),
             Event::Seal => self.state.journal.seal(),
             // `Replicator` handles these, and a single node ignores them.
             Event::Resync { .. }
@@ -370,7 +373,12 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 token,
             } => {
                 let no_room = self.drop_oversized_successor(&data_info_id, &mut removal);
-                let forbidden = self.remove(now, data_info_id, register_id, &removal);
+                let cause = if removal.may_return || self.topology.sends_causes(session.node) {
+                    Cause::implied_by_removal(removal.may_return)
+                } else {
+                    Cause::Unknown
+                };
+                let forbidden = self.remove(now, data_info_id, register_id, &removal, cause);
                 (token, forbidden.map(Denial::Removed).or(no_room))
             }
             ToData::Interest { data_info_id, have } => {
@@ -408,6 +416,8 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         }
         let register_id = &publisher.register_id;
         self.topology.mark_dirty(&data_info_id, Some(register_id));
+        let history = &mut self.state.history;
+        let cause = history.take_cause(now, HintKind::Update, &data_info_id, register_id);
         let tombstone = self.state.tombstones.find(&data_info_id, register_id);
         let datum = self.state.datums.get_or_insert(&data_info_id);
         if check_capacity
@@ -425,8 +435,12 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             _ => ListChange::Unchanged,
         };
         self.state.stats.registrations_stale += u64::from(matches!(change, ListChange::Unchanged));
-        self.commit(now, &data_info_id, change);
-        self.commit(now, &data_info_id, predecessor);
+        let cause = cause.filter(|_| matches!(change, ListChange::Put { old: Some(_), .. }));
+        let cause = cause.unwrap_or(Cause::Registered);
+        self.commit(now, &data_info_id, change, cause);
+        if !matches!(predecessor, ListChange::Unchanged) {
+            self.commit(now, &data_info_id, predecessor, Cause::Replaced);
+        }
         refused.map(Denial::Removed)
     }
 
@@ -446,14 +460,20 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
     }
 
     /// Removes a session's claim. Returns the tombstone that hides its successor, if one does.
+    /// `cause` applies unless a hint gives another.
     fn remove(
         &mut self,
         now: Now,
         data_info_id: DataInfoId,
         register_id: RegisterId,
         removal: &Removal,
+        cause: Cause,
     ) -> Option<Precedence> {
         let (at, id, state) = (now.monotonic, &data_info_id, &mut *self.state);
+        let hinted = state
+            .history
+            .take_cause(now, HintKind::Removal, id, &register_id);
+        let cause = hinted.unwrap_or(cause);
         self.topology.mark_dirty(id, Some(&register_id));
         let tombstone = state
             .tombstones
@@ -463,17 +483,19 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let is_held = protection.try_hold(at, id, datum, &register_id, removal, stats);
         let (change, refused) = datum.remove(&register_id, removal, tombstone, is_held);
         let is_unchanged = matches!(change, ListChange::Unchanged);
-        self.commit(now, id, change);
-        if is_unchanged && !is_held {
+        self.commit(now, id, change, cause);
+        if is_held {
+            self.state.history.on_held(now, id, &register_id, cause);
+        } else if is_unchanged {
             self.state.release_if_unused(at, id);
         }
         refused
     }
 
     /// Completes a change to a list: updates the counts, issues a version, appends to the journal
-    /// and queues the notice.
-    fn commit(&mut self, now: Now, data_info_id: &DataInfoId, change: ListChange) {
-        let id = data_info_id;
+    /// and the history, and queues the notice.
+    fn commit(&mut self, now: Now, id: &DataInfoId, change: ListChange, cause: Cause) {
+        let event = |version| ListEvent::at_owner(id, version, cause);
         let old = match change {
             ListChange::Unchanged => return,
             ListChange::HolderMoved { old, new } => {
@@ -494,6 +516,8 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 let version = self.mark_changed(now, id);
                 self.topology.mark_dirty(id, Some(&new.register_id));
                 self.state.journal.put(id, &new, old.as_deref(), version);
+                let (history, changed) = (&mut self.state.history, [old.as_deref(), Some(&*new)]);
+                history.on_change(now, event(version), changed, T::IS_CLUSTER);
                 old
             }
             ListChange::Removed { old } => {
@@ -501,6 +525,8 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 let version = self.mark_changed(now, id);
                 self.topology.mark_dirty(id, Some(&old.register_id));
                 self.state.journal.remove(id, &old, version);
+                let history = &mut self.state.history;
+                history.on_change(now, event(version), [Some(&*old), None], T::IS_CLUSTER);
                 self.state.schedule_expiry(now.monotonic, id);
                 Some(old)
             }
@@ -614,60 +640,6 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
 
     fn send_gated(&mut self, out: &mut Vec<Effect>) {
         self.topology.route_all(&mut self.state.outbox.gated, out);
-    }
-}
-
-/// The topology of a single node. It owns every service, is always complete and waits for no
-/// replica, so these methods compile to almost nothing.
-struct Standalone;
-
-impl Topology for Standalone {
-    const IS_CLUSTER: bool = false;
-
-    fn slot_of(&self, _: &DataInfoId) -> Option<Slot> {
-        None
-    }
-
-    fn epoch_of(&self, _: &DataInfoId) -> Option<u64> {
-        None
-    }
-
-    fn is_complete(&self, _: &DataInfoId) -> bool {
-        true
-    }
-
-    fn may_remove(&self, _: &DataInfoId) -> bool {
-        true
-    }
-
-    fn may_be_outdated(&self, _: &DataInfoId) -> bool {
-        false
-    }
-
-    fn mark_dirty(&mut self, _: &DataInfoId, _: Option<&RegisterId>) {}
-
-    fn defer_interest(&mut self, interest: PendingInterest) -> Option<PendingInterest> {
-        Some(interest)
-    }
-
-    fn cancel_interest(&mut self, _: NodeCore, _: &DataInfoId) {}
-
-    fn defer_notice(&mut self, _: &DataInfoId) -> bool {
-        false
-    }
-
-    fn send(
-        &mut self,
-        _: Option<Slot>,
-        session: NodeCore,
-        message: ToSession,
-        out: &mut Vec<Effect>,
-    ) {
-        out.push(Effect::ToSession { session, message });
-    }
-
-    fn route_all(&mut self, effects: &mut Vec<Effect>, out: &mut Vec<Effect>) {
-        out.append(effects);
     }
 }
 

@@ -401,6 +401,7 @@ fn route_session_effect(
                 resync,
             });
         }
+        Effect::Cause(hint) => return Some(data::Event::Cause(hint)),
         Effect::Expel(clients) => return Some(data::Event::Expel(clients)),
         Effect::Revoke(change) => return Some(data::Event::Revoke(change)),
         Effect::HoldGraces(is_on) => return Some(data::Event::PauseGraces(is_on)),

@@ -38,6 +38,9 @@ pub mod meta;
 
 pub mod cluster;
 
+// Which instance joined or left a list, when and why.
+pub mod history;
+
 // Client protocols, and the types and encodings under them.
 pub mod protocol;
 

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::clients::ClientSelector;
 use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
 use crate::model::publisher::Publisher;
+use crate::model::version::DatumVersion;
 use crate::protocol::instance_text::InstanceAddress;
 use crate::stats::Stats;
 
@@ -408,6 +409,18 @@ pub struct SubscriberRow {
     pub registration: RegistrationRow,
     /// The scope of the subscription.
     pub scope: Scope,
+    /// The newest list that it has acknowledged. It is not part of the layout between nodes.
+    #[serde(skip)]
+    pub acknowledged: Option<Acknowledgement>,
+}
+
+/// A subscriber's acknowledgement of a push.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Acknowledgement {
+    /// The version of the list.
+    pub version: DatumVersion,
+    /// When it arrived, in Unix milliseconds.
+    pub at_ms: u64,
 }
 
 /// A topic with subscribers on one core.

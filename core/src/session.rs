@@ -29,6 +29,7 @@ use crate::cluster::link::PeerProtocols;
 use crate::cluster::peer_message::RetainedPuts;
 use crate::cluster::slots::SlotTable;
 use crate::data::Data;
+use crate::history::Cause;
 use crate::machine::{Instant, Machine, Now};
 use crate::meta::MetaState;
 use crate::model::clients::ClientSelector;
@@ -289,8 +290,8 @@ impl Session {
                 };
             }
             ClientRequest::Deregister(info) => return self.on_deregister(now, origin, info, out),
-            ClientRequest::Withdraw(info) => {
-                let message = side.on_withdraw(context, origin, info);
+            ClientRequest::Withdraw(info, cause) => {
+                let message = side.on_withdraw(context, origin, info, cause);
                 return self.forward(now, message, out);
             }
             ClientRequest::Subscriber {
@@ -346,9 +347,8 @@ impl Session {
             data_info_id: info.data_info_id.clone(),
             register_id: info.register_id.clone(),
         };
-        let withdrawal = self
-            .connection_side
-            .on_withdraw(&mut self.context, origin, info);
+        let (side, context) = (&mut self.connection_side, &mut self.context);
+        let withdrawal = side.on_withdraw(context, origin, info, Cause::Deregistered);
         self.send_to_home(now, withdrawal.home, notice, out);
         self.forward(now, withdrawal, out);
     }
@@ -544,6 +544,9 @@ impl Machine for Session {
                 connect_id,
                 request_id,
             } => side.on_sent(now, connect_id, request_id, stats),
+            Event::Cause(id, hint) => {
+                self.send_to_home(now, self.home(&id), ToHome::Cause(id, hint), out);
+            }
             Event::Writable(connect_id) => side.on_writable(connect_id),
             Event::Closed {
                 connect_id,

@@ -181,6 +181,8 @@ stats! {
         Counter "journal_written_bytes_total" { journal_written_bytes }
         /// Damaged ranges of the journal that were skipped at startup.
         Counter "journal_damages_total" { journal_damages }
+        /// Changes that are missing from the history because its disk failed or was too slow.
+        Counter "history_dropped_total" { history_dropped }
         /// Cores whose journal may have been missing recent changes at startup, and that recovered as after a power loss.
         Gauge "journal_gaps" { journal_gaps }
         /// 1 if the admin settings file of an earlier run was missing at startup, else 0.

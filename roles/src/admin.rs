@@ -16,6 +16,7 @@ pub(crate) mod console;
 mod endpoint;
 mod faults;
 mod gather;
+pub(crate) mod history;
 pub mod metrics;
 mod node;
 pub(crate) mod overrides;

@@ -10,6 +10,7 @@ mod configs;
 pub mod connect;
 pub mod demo;
 pub mod error;
+mod history;
 pub mod inspect;
 mod instance;
 pub mod journal;

@@ -79,6 +79,7 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
         Command::Status { admin, json, wait } => show_status(&open(flags, admin)?, json, wait),
         Command::Ready { json, node } => print(open_session(flags, node)?.ready(json)?),
         Command::Top { once, json, admin } => top::show(open(flags, admin)?, once, json),
+        Command::History(search) => print(search.run(&open_session(flags, search.node.clone())?)?),
         Command::Instance { subcommand } => {
             let client = connect::open(flags, subcommand.http(), Listener::Session)?;
             print(subcommand.run(&client)?)

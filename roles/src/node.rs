@@ -5,6 +5,7 @@ mod admin_settings;
 pub(crate) mod control;
 mod core_client;
 mod cores;
+mod history;
 pub(crate) mod membership;
 pub(crate) mod ports;
 pub(crate) mod preflight;
@@ -40,6 +41,7 @@ use crate::admin::console;
 use crate::admin::{self, AccessPolicy, AdminServer, Role};
 use crate::config::{Config, Cores, JournalMode};
 use crate::data::clock;
+use crate::data::history::HistoryStore;
 use crate::data::recovery::{Journals, RecoveryError};
 use crate::meta::store::SettingsStore;
 use crate::runtime::exit::Exit;
@@ -104,11 +106,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     let (store, admin_state) = open_settings(&config, &directory)?;
     let settings_lost = store.is_new() && directory.was_used();
     log_directory_problems(&directory, settings_lost);
-    let mut ports =
-        BoundPorts::bind(&config, assignments.len()).map_err(StartError::unavailable)?;
-    if !config.serves_clients() {
-        ports.close_client_listeners();
-    }
+    let ports = bind_ports(&config, assignments.len())?;
     // After binding: a previous process's io_uring rings hold its ports, so they have released
     // their locked memory too.
     let runtime =
@@ -128,6 +126,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     let mut cluster = ports.links.map(join).transpose()?;
     let raft = cluster.as_mut().map(ClusterSetup::start_raft);
     let raft = raft.transpose().map_err(StartError::Unavailable)?.flatten();
+    plan.history = history::start(&config, &plan)?;
     let started = start_cores(&plan, assignments, ports.clients, meshes, &mut signals)?;
     let Some((mut cores, gates)) = started else {
         tracing::info!(target: "rollcall::node", "stopped during startup");
@@ -139,7 +138,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     cores.extend(raft);
     let served = ControlInputs {
         gates,
-        facts: control::initial_facts(&config, plan.cores, bolt, nacos, plan.local),
+        facts: plan.initial_facts(&config, bolt, nacos),
         config,
         bolt: ports.bolt,
         other_listeners: ports.other_listeners,
@@ -162,7 +161,15 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     .map_err(StartError::unavailable)?;
     // After an error no core was asked to stop, so they end with the process.
     cores.extend(served?);
-    join_all(cores)
+    join_all(cores, plan.history)
+}
+
+fn bind_ports(config: &Config, cores: usize) -> Result<BoundPorts, StartError> {
+    let mut ports = BoundPorts::bind(config, cores).map_err(StartError::unavailable)?;
+    if !config.serves_clients() {
+        ports.close_client_listeners();
+    }
+    Ok(ports)
 }
 
 /// Locks the data directory, and selects the cluster secret with which it was used.
@@ -201,11 +208,12 @@ fn connect_meshes(
     (meshes, control_mesh)
 }
 
-fn join_all(cores: Vec<RunningCore>) -> Result<(), StartError> {
+fn join_all(cores: Vec<RunningCore>, history: Option<HistoryStore>) -> Result<(), StartError> {
     for core in cores {
         let ended = core.join();
         ended.map_err(|_| StartError::Internal("a core panicked".to_owned()))?;
     }
+    history.iter().for_each(HistoryStore::wait_until_written);
     tracing::info!(target: "rollcall::node", "stopped");
     Ok(())
 }
@@ -326,6 +334,8 @@ struct CorePlan {
     /// The certificate authorities for other data centers.
     trust: Option<TlsClientFiles>,
     setup: EngineSetup,
+    /// `None` if the history is off.
+    history: Option<HistoryStore>,
 }
 
 impl CorePlan {
@@ -336,7 +346,6 @@ impl CorePlan {
         persisted: PersistedState,
     ) -> Self {
         let cores = u16::try_from(ports.clients.len()).expect("the core count fits in u16");
-        let session = &config.session;
         let visibility = config.nacos.visibility();
         let memory = MemoryShares::new(config, memory_bytes(), usize::from(cores));
         Self {
@@ -344,6 +353,7 @@ impl CorePlan {
             node: control::STANDALONE_NODE,
             incarnation: random(),
             local: None,
+            history: None,
             seed: Seed(random()),
             transport,
             settings: NetOptions {
@@ -353,12 +363,7 @@ impl CorePlan {
                 tls: ports.tls.bolt(),
                 ..NetOptions::default()
             },
-            admission: Admission::new(ConnectionLimits {
-                connections: session.connections_max as usize,
-                per_address: session.connections_per_ip_max as usize,
-                per_app: session.connections_per_app_max as usize,
-                overrides: session.connections_max_of.0.clone(),
-            }),
+            admission: Admission::new(connection_limits(config)),
             dns: dns::DnsOptions::from_config(config),
             nacos_tls: ports.tls.nacos_grpc(),
             links_tls: ports.tls.links(),
@@ -400,6 +405,16 @@ impl CorePlan {
         }
     }
 
+    fn initial_facts(
+        &self,
+        config: &Config,
+        bolt: SocketAddr,
+        nacos: Option<SocketAddr>,
+    ) -> admin::NodeFacts {
+        let (local, history) = (self.local.clone(), self.history.clone());
+        control::initial_facts(config, self.cores, bolt, nacos, local, history)
+    }
+
     fn recover_core(&self, assignment: &CoreAssignment) -> Result<ClientHandler, RecoveryError> {
         let me = NodeCore {
             node: self.node,
@@ -407,6 +422,16 @@ impl CorePlan {
         };
         let identity = SessionIdentity::new(me, self.incarnation, self.cores);
         self.setup.recover(identity, self.seed)
+    }
+}
+
+fn connection_limits(config: &Config) -> ConnectionLimits {
+    let session = &config.session;
+    ConnectionLimits {
+        connections: session.connections_max as usize,
+        per_address: session.connections_per_ip_max as usize,
+        per_app: session.connections_per_app_max as usize,
+        overrides: session.connections_max_of.0.clone(),
     }
 }
 

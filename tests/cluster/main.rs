@@ -24,6 +24,7 @@ mod founding;
 mod grpc;
 mod guards;
 mod health;
+mod history;
 mod http;
 mod idle;
 mod inspection;

@@ -33,10 +33,7 @@ fn a_browser_shows_who_comes_and_goes_and_changes_something_only_with_the_secret
     let mut provider = SimClient::connected_to(ClientKind::Node, &node);
     provider.publish("serves", "com.example.Shop", &["10.0.0.1:80".into()]);
     browser.wait_for("#live code", "10.0.0.1:80");
-    browser.wait_for("#diary .came", "10.0.0.1:80");
-    provider.kill();
-    browser.wait_for("#diary .went", "10.0.0.1:80");
-    assert_eq!(browser.count("#live code", "10.0.0.1:80"), 0);
+    follow_a_killed_provider(&mut browser, &node, provider);
 
     browser.open(&at("/clients/off?ips=10.0.0.7"));
     browser.wait_for("main", "Sign in to make changes");
@@ -70,6 +67,32 @@ fn a_browser_shows_who_comes_and_goes_and_changes_something_only_with_the_secret
     assert_eq!(browser.take_errors(), [""; 0]);
 }
 
+/// Starts on the page of the provider's service.
+fn follow_a_killed_provider(browser: &mut Browser, node: &Rollcall, provider: SimClient) {
+    browser.wait_for("#timeline tr:has(.came)", "10.0.0.1:80");
+    let mut consumer = node.client();
+    consumer.register_ok(&Registration::new("com.example.Shop", "sees").subscribe("global"));
+    consumer.list_of(&["10.0.0.1:80"]);
+    browser.wait_for(".acknowledged", "1");
+    browser.screenshot("service-before");
+
+    provider.kill();
+
+    browser.wait_for("#timeline tr:has(.went) .cause", "connection closed");
+    // The consumer has not read the empty list.
+    browser.wait_for(".acknowledged .badge", "behind");
+    assert_eq!(browser.count("#live code", "10.0.0.1:80"), 0);
+    browser.screenshot("service-after");
+    browser.click("Full history");
+    browser.fill("Address", "10.0.0.1");
+    browser.click("Search");
+    browser.wait_for("#timeline tr:has(.went)", "com.example.Shop");
+    browser.screenshot("history");
+    browser.fill("Since", "<i>soon</i>");
+    browser.click("Search");
+    browser.wait_for("[role=alert]", "parameter since must be an age");
+}
+
 #[test]
 fn a_browser_takes_an_instance_offline_and_edits_it() {
     let mut browser = Browser::start();
@@ -95,6 +118,13 @@ fn a_browser_takes_an_instance_offline_and_edits_it() {
     consumer.list_of(&[b]);
     browser.open(&at("/services"));
     browser.wait_for("td", "1 of 2");
+    browser.choose("Group", "DEFAULT_GROUP");
+    browser.fill("Provider address", "10.0.0.2");
+    browser.click("Search");
+    browser.wait_for("tbody code", "10.0.0.2:80");
+    browser.click("Publishers");
+    browser.wait_for("th[aria-sort=descending]", "Publishers");
+    browser.wait_for(".totals", "1 service");
     browser.click("Shop");
     browser.click("Bring online");
     browser.wait_for("#instances h2", "2 of 2");

@@ -62,6 +62,13 @@ impl Browser {
         events[0]["answered"].as_u64().expect("a number")
     }
 
+    /// Saves the page as `NAME.png` in the directory `ROLLCALL_TEST_SCREENSHOTS`, if that is set.
+    pub fn screenshot(&mut self, name: &str) {
+        if let Ok(directory) = std::env::var("ROLLCALL_TEST_SCREENSHOTS") {
+            self.execute(json!({ "do": "screenshot", "path": format!("{directory}/{name}.png") }));
+        }
+    }
+
     /// Returns the errors, policy violations and requests to other origins since the last call.
     pub fn take_errors(&mut self) -> Vec<String> {
         let events = self.execute(json!({ "do": "faults" }));

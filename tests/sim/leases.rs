@@ -2,7 +2,7 @@
 //! node. Clients send each request to a random core, while nodes die, stop, stall and lose links.
 //!
 //! The data node's lists are checked at every tick: a lease is listed and healthy while it is
-//! renewed, and is unhealthy and gone in time when it is not.
+//! renewed, and is unhealthy and gone in time when it is not. The history must explain each change.
 
 mod clients;
 mod faults;

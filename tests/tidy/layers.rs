@@ -10,7 +10,7 @@ const ORDER: [(&str, &[&str]); 3] = [
         "core/src",
         &[
             "engine", "client", "session", "data", "query", "stats", "gateway", "auth", "meta",
-            "cluster", "protocol", "model", "encoding", "support", "machine", "limits",
+            "cluster", "history", "protocol", "model", "encoding", "support", "machine", "limits",
         ],
     ),
     (

@@ -57,6 +57,8 @@ impl Fence<'_> {
             PeerPayload::ReplicaAck { .. } | PeerPayload::ReplicaGap(_) => {
                 self.check_from_replica(row, from, message)
             }
+            // They change no list.
+            PeerPayload::Causes(_) => FenceVerdict::Accepted,
             PeerPayload::Sealed { .. } => self.check_seal(row, from, message),
             PeerPayload::RecoveryRequest { .. } => {
                 self.check_at_previous_replica(row, from, message)

@@ -18,6 +18,7 @@ use crate::cluster::exchange::{ToData, ToSession};
 use crate::cluster::replication::{Position, ReplicationGap, StreamResume, ToReplica};
 use crate::cluster::resync::{Resync, VisibleList};
 use crate::cluster::slots::{Epoch, Slot, TableVersion};
+use crate::history::CauseHint;
 use crate::model::names::Incarnation;
 use crate::model::version::DatumVersion;
 
@@ -115,6 +116,9 @@ pub enum PeerPayload {
     },
     /// Owner to replica: continue without a snapshot. If lost, the next message shows a gap.
     Resume(StreamResume),
+    /// Session to owner, or owner to replica: why the changes that follow are made. If lost, the
+    /// history has a less exact cause.
+    Causes(Vec<CauseHint>),
 }
 
 impl PeerPayload {
@@ -132,8 +136,8 @@ impl PeerPayload {
             | Self::Sealed { .. }
             | Self::RecoveryRequest { .. }
             | Self::RecoveryResponse(_) => 1,
-            Self::MemoryStatus { .. } | Self::RetainedEntries { .. } => 5,
             Self::Resume(_) => StreamResume::PROTOCOL,
+            Self::MemoryStatus { .. } | Self::RetainedEntries { .. } | Self::Causes(_) => 5,
         }
     }
 

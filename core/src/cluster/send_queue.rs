@@ -89,6 +89,11 @@ impl SendQueue {
     /// Queues a message. If [`Self::is_merging`], the caller then calls [`Self::check`].
     pub fn push(&mut self, now: Instant, message: Box<PeerMessage>) {
         self.start_merging_if_behind(now);
+        // Hints are never merged, and must not cost a slow peer its link.
+        let is_crowded = self.messages.len() > limits::PEER_OUTBOX_MESSAGES_MAX / 4;
+        if is_crowded && matches!(message.content, PeerPayload::Causes(_)) {
+            return;
+        }
         self.add(WaitingMessage::new(now, message));
     }
 

@@ -7,6 +7,7 @@ use crate::cluster::peer_message::PeerMessage;
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::gateway::KeyChange;
+use crate::history::CauseHint;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, NodeCore, NodeId};
 
@@ -66,6 +67,8 @@ pub enum Event {
     Renew(DataInfoId),
     /// The overrides of a service add this many bytes to its list.
     ReserveInList(DataInfoId, usize),
+    /// The session of this core explains its next request about a registration.
+    Cause(CauseHint),
     /// The node shuts down cleanly. No event follows.
     Seal,
 }

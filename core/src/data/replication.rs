@@ -211,6 +211,11 @@ impl<'a> Replicator<'a> {
             PeerPayload::ReplicaAck { attempt, position } => {
                 self.sender().on_ack(node, slot, attempt, position, out);
             }
+            PeerPayload::Causes(hints) => {
+                for hint in hints {
+                    self.state.history.on_hint(now.monotonic, hint);
+                }
+            }
             PeerPayload::ReplicaGap(gap) => self.sender().on_gap(node, slot, gap, out),
             PeerPayload::Sealed { position } => self.takeover().on_sealed(now, slot, position, out),
             PeerPayload::RecoveryRequest { above } => self.on_lists_request(node, slot, above, out),
@@ -315,7 +320,7 @@ impl<'a> Replicator<'a> {
             }
             ReplicaUpdate::Changes(steps) => {
                 for step in steps {
-                    self.replica().apply(now.monotonic, step);
+                    self.replica().apply_change(now, step);
                 }
                 if !acks::is_awaited(self.cluster, slot, epoch, table_version) {
                     return;

@@ -9,6 +9,7 @@ use crate::stats::Stats;
 use crate::support::tables::Seed;
 
 use super::capacity::ShardCapacity;
+use super::history::ShardHistory;
 use super::journal::Journal;
 use super::outbox::SessionOutbox;
 use super::recent_changes::RecentChanges;
@@ -32,6 +33,7 @@ pub(super) struct ShardState {
     pub(super) stored: PublisherTotals,
     pub(super) capacity: ShardCapacity,
     pub(super) journal: Journal,
+    pub(super) history: ShardHistory,
     pub(super) stats: Stats,
 }
 
@@ -49,6 +51,7 @@ impl ShardState {
             stored: PublisherTotals::default(),
             capacity: ShardCapacity::default(),
             journal,
+            history: ShardHistory::default(),
             stats: Stats::default(),
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::cluster::exchange::ToSession;
 use crate::cluster::slots::Slot;
-use crate::model::names::{DataInfoId, NodeCore, RegisterId};
+use crate::model::names::{DataInfoId, NodeCore, NodeId, RegisterId};
 use crate::model::publisher::Publisher;
 
 use super::Effect;
@@ -32,6 +32,11 @@ pub(super) trait Topology {
     /// `stored_bytes`. On a single node, the session has already checked that.
     fn exceeded_memory_limit(&mut self, _: &DataInfoId, _: &Publisher, _: usize) -> Option<usize> {
         None
+    }
+
+    /// Whether a session node explains the removals that its clients did not ask for.
+    fn sends_causes(&self, _node: NodeId) -> bool {
+        true
     }
 
     /// Marks a registration, or with `None` the version of a service, for replication at the end
@@ -73,5 +78,59 @@ pub(super) trait Topology {
         for effect in std::mem::take(effects) {
             self.route(effect, out);
         }
+    }
+}
+
+/// The topology of a single node. It owns every service, is always complete and waits for no
+/// replica, so these methods compile to almost nothing.
+pub(super) struct Standalone;
+
+impl Topology for Standalone {
+    const IS_CLUSTER: bool = false;
+
+    fn slot_of(&self, _: &DataInfoId) -> Option<Slot> {
+        None
+    }
+
+    fn epoch_of(&self, _: &DataInfoId) -> Option<u64> {
+        None
+    }
+
+    fn is_complete(&self, _: &DataInfoId) -> bool {
+        true
+    }
+
+    fn may_remove(&self, _: &DataInfoId) -> bool {
+        true
+    }
+
+    fn may_be_outdated(&self, _: &DataInfoId) -> bool {
+        false
+    }
+
+    fn mark_dirty(&mut self, _: &DataInfoId, _: Option<&RegisterId>) {}
+
+    fn defer_interest(&mut self, interest: PendingInterest) -> Option<PendingInterest> {
+        Some(interest)
+    }
+
+    fn cancel_interest(&mut self, _: NodeCore, _: &DataInfoId) {}
+
+    fn defer_notice(&mut self, _: &DataInfoId) -> bool {
+        false
+    }
+
+    fn send(
+        &mut self,
+        _: Option<Slot>,
+        session: NodeCore,
+        message: ToSession,
+        out: &mut Vec<Effect>,
+    ) {
+        out.push(Effect::ToSession { session, message });
+    }
+
+    fn route_all(&mut self, effects: &mut Vec<Effect>, out: &mut Vec<Effect>) {
+        out.append(effects);
     }
 }

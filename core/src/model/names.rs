@@ -142,6 +142,14 @@ impl DataInfoId {
             + left_out(own_group, DEFAULT_GROUP)
     }
 
+    /// Returns the concatenated parts without a default instance id or group, and the lengths of
+    /// the first two.
+    #[inline]
+    pub(crate) fn packed(&self) -> (&[u8], [u32; 2]) {
+        let lengths = [self.0.data_id_len, self.0.instance_id_len];
+        (self.0.text.as_bytes(), lengths)
+    }
+
     /// Returns the position on the hash ring, which is the same on every node and in every version.
     pub fn ring_hash(&self) -> u64 {
         self.0.ring_hash

@@ -18,6 +18,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::gateway::Revocation;
+use crate::history::Cause;
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::meta::RegistrationSide;
@@ -235,10 +236,12 @@ impl ConnectionSide {
         context: &mut SessionContext,
         origin: RequestOrigin,
         info: RegistrationInfo,
+        cause: Cause,
     ) -> HomeMessage {
         context.stats.requests_unpublish += 1;
         let home = context.identity.home(&info.data_info_id);
         let message = ToHome::Withdraw {
+            cause,
             origin,
             data_info_id: info.data_info_id,
             register_id: info.register_id,

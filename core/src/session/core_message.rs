@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::gateway::Revocation;
+use crate::history::{Cause, CauseHint};
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
@@ -87,7 +88,11 @@ pub enum ToHome {
         data_info_id: DataInfoId,
         /// The registration id of the publisher.
         register_id: RegisterId,
+        /// The reason, for the history.
+        cause: Cause,
     },
+    /// The cause of the registration that follows.
+    Cause(DataInfoId, CauseHint),
     /// The provider has asked for the withdrawal that follows, so its overrides end.
     Deregistering {
         /// The connection.

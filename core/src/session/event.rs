@@ -8,6 +8,7 @@ use crate::cluster::peer_message::PeerMessage;
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::gateway::{KeyChange, Revocation};
+use crate::history::CauseHint;
 use crate::meta::overrides::Ending;
 use crate::meta::{MetaCommand, MetaState};
 use crate::model::boxes::Boxes;
@@ -43,6 +44,8 @@ pub enum Event {
         /// The request.
         request: ClientRequest,
     },
+    /// A front end explains the registration that it submits next.
+    Cause(DataInfoId, CauseHint),
     /// A client responded to a push.
     Acknowledged {
         /// The connection.
@@ -191,6 +194,8 @@ pub enum Effect {
         /// The message.
         message: ToData,
     },
+    /// Give this core's shard the cause of a message that follows.
+    Cause(CauseHint),
     /// Subscribe to a service in another data center, and resubscribe after every reconnect.
     Follow {
         /// The data center.

@@ -1,6 +1,7 @@
 //! Validated client requests. Wire messages are converted here, and the session sees only domain
 //! types.
 
+use crate::history::Cause;
 use crate::model::names::{
     DataInfoId, Interner, Name, RegisterId, RegistrationOwner, Scope, is_blank, or_default,
 };
@@ -27,7 +28,7 @@ pub enum ClientRequest {
         boxes: Option<Boxes>,
     },
     /// Withdraws this connection's claim on a registration id. Claims of other connections stay.
-    Withdraw(RegistrationInfo),
+    Withdraw(RegistrationInfo, Cause),
     /// Like [`Self::Withdraw`], at the provider's own request.
     Deregister(RegistrationInfo),
     /// Subscribes or unsubscribes.
@@ -222,7 +223,7 @@ impl ClientRequest {
     pub fn data_info_id(&self) -> Option<&DataInfoId> {
         match self {
             Self::Publisher { info, .. }
-            | Self::Withdraw(info)
+            | Self::Withdraw(info, _)
             | Self::Deregister(info)
             | Self::Subscriber { info, .. }
             | Self::Instances { info, .. }

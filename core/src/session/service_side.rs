@@ -26,6 +26,7 @@ use crate::cluster::peer_message::PeerMessage;
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::data::Data;
 use crate::gateway::Revocation;
+use crate::history::CauseHint;
 use crate::limits;
 use crate::machine::Now;
 use crate::model::clients::ClientSelector;
@@ -78,11 +79,13 @@ impl ServiceHandler<'_> {
                 origin,
                 data_info_id,
                 register_id,
+                cause,
             } => {
                 let pending = PendingResponse::new(origin, register_id, 0);
-                registrations.withdraw(pending, data_info_id, actions);
+                registrations.withdraw(pending, data_info_id, cause, actions);
                 self.perform_registration_actions();
             }
+            ToHome::Cause(service, hint) => self.send_cause(&service, hint),
             ToHome::Deregistering {
                 connect_id,
                 data_info_id,
@@ -571,6 +574,7 @@ impl ServiceHandler<'_> {
         for action in actions.drain(..) {
             match action {
                 registrations::RegistrationAction::ToOwner(message) => self.send_to_owner(message),
+                registrations::RegistrationAction::Cause(id, hint) => self.send_cause(&id, hint),
                 registrations::RegistrationAction::ReturnCredit { core, credit } => {
                     self.side.credit_owed[core.index()] += u32::from(credit);
                 }
@@ -638,6 +642,13 @@ impl ServiceHandler<'_> {
         match self.cluster() {
             Some(mut cluster) => cluster.send_to_owner(message),
             None => self.out.push(Effect::ToData { message }),
+        }
+    }
+
+    fn send_cause(&mut self, service: &DataInfoId, hint: CauseHint) {
+        match self.cluster() {
+            Some(mut cluster) => cluster.send_cause(service, hint),
+            None => self.out.push(Effect::Cause(hint)),
         }
     }
 

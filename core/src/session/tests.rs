@@ -8,6 +8,7 @@ mod compression;
 mod degraded;
 mod flow_control;
 mod groups;
+mod history;
 mod interests;
 mod node;
 mod operators;

@@ -51,6 +51,8 @@ pub(super) struct ApiCall {
     pub(super) capture: String,
     /// The caller's admin role.
     pub(super) admin_role: AdminRole,
+    /// Who sent a change, for the history. Empty for other requests.
+    pub(super) caller: String,
     pub(super) configs: ConfigRights,
     pub(super) params: Params,
     pub(super) warnings: Rc<DiscoveryWarnings>,

@@ -20,6 +20,7 @@ mod plot;
 mod service;
 mod services;
 mod sign_in;
+mod timeline;
 
 use std::cell::RefCell;
 
@@ -49,11 +50,12 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 const SIGN_IN: &str = "/console/sign-in";
 /// The pages of the menu.
-const MENU: [(&str, &str); 5] = [
+const MENU: [(&str, &str); 6] = [
     (ROOT, "Overview"),
     ("/console/services", "Services"),
     (console_path::CONFIGS, "Config"),
     ("/console/connections", "Connections"),
+    (timeline::PATH, "History"),
     ("/console/operators", "Admin"),
 ];
 
@@ -122,10 +124,11 @@ pub(super) async fn render(
             configs::page(context, page).await?,
         ),
         ConsolePage::Connections => ("Connections", MENU[3].0, connections::page(context).await?),
-        ConsolePage::Operators => ("Admin", MENU[4].0, operators::page(context)),
+        ConsolePage::History => ("History", timeline::PATH, timeline::page(context).await),
+        ConsolePage::Operators => ("Admin", MENU[5].0, operators::page(context)),
         ConsolePage::Confirm(action) => (
             "Confirm",
-            MENU[4].0,
+            MENU[5].0,
             actions::confirmation(context, action).await?,
         ),
         ConsolePage::SignIn => ("Sign in", "", sign_in::page(context, None)),

@@ -87,6 +87,7 @@ pub(super) fn golden() -> FakeNode {
             1,
         ),
         scope: Scope::DataCenter,
+        acknowledged: None,
     };
     let configurator = ConfiguratorRow {
         registration: registration(
@@ -140,6 +141,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         raft: None,
         cluster: None,
         tls_expires_ms: None,
+        history: None,
         refused_settings: 0,
         sofa_format: crate::config::SofaFormat::V5,
         trust: None,

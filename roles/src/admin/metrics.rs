@@ -311,6 +311,7 @@ mod tests {
             raft: None,
             cluster: None,
             tls_expires_ms: None,
+            history: None,
             refused_settings: 0,
             sofa_format: crate::config::SofaFormat::V5,
             trust: None,

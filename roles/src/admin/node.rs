@@ -23,6 +23,7 @@ use rollcall_io::tls::TlsClientFiles;
 
 use super::peer_query::AdminPeerQuery;
 use crate::config::SofaFormat;
+use crate::data::history::HistoryStore;
 use crate::meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
 use crate::runtime::client_move::ClientMove;
 
@@ -173,6 +174,8 @@ pub struct NodeFacts {
     pub trust: Option<Arc<TlsClientFiles>>,
     /// The configuration entries.
     pub configs: ConfigFacts,
+    /// The history of changes, unless it is off.
+    pub history: Option<HistoryStore>,
 }
 
 /// The size of the configuration store, and the writes through this node by result.

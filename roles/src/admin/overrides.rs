@@ -6,8 +6,10 @@
 mod listing;
 
 use std::net::IpAddr;
+use std::rc::Rc;
 
 use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind};
+use rollcall_core::history::Cause;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::overrides::{
@@ -19,6 +21,7 @@ use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::executor::rt;
 
 use super::audit_change;
+use super::history::OverrideNote;
 use super::node::{AdminNode, ProposalError};
 use listing::Occupancy;
 
@@ -29,14 +32,16 @@ pub(crate) use listing::has_room;
 const AUDIT_ACTION: &str = "instance override";
 
 /// Changes an override, and returns whether that changed anything. A caller that is no operator
-/// must be allowed to publish the service.
+/// must be allowed to publish the service. `who` names it in the history.
 pub(crate) async fn change(
-    node: &dyn AdminNode,
+    shared: &Rc<dyn AdminNode>,
     caller: &Caller,
+    who: &str,
     service: &DataInfoId,
     address: &InstanceAddress,
     change: &OverrideChange,
 ) -> Result<bool, Refusal> {
+    let node = &**shared;
     change.validate().map_err(refusal)?;
     let added = Edits {
         metadata: change.metadata.clone(),
@@ -50,28 +55,57 @@ pub(crate) async fn change(
     if !writes {
         catch_up(node, &id).await;
     }
-    commit(node, decide).await
+    let note = OverrideNote::begin(node, service, address, change).await;
+    let has_changed = commit(node, decide).await?;
+    if let Some(note) = note.filter(|_| has_changed) {
+        let cause = if caller.is_operator {
+            Cause::Operator
+        } else {
+            Cause::Client
+        };
+        record(shared, note.made_by(cause, who), service, address);
+    }
+    Ok(has_changed)
+}
+
+/// Adds a committed change to the history, without delaying its response.
+fn record(
+    node: &Rc<dyn AdminNode>,
+    note: OverrideNote,
+    service: &DataInfoId,
+    address: &InstanceAddress,
+) {
+    let (node, service, address) = (Rc::clone(node), service.clone(), address.clone());
+    rt::spawn(async move {
+        let listed = listing::publishers(&*node, &service, Some(&address));
+        let listed = rt::timeout(limits::HISTORY_VERSION_TIMEOUT, listed).await;
+        let mut listed = listed.into_iter().flatten().flatten();
+        let publisher = listed.find(|it| address.count_in(it) > 0);
+        let app = publisher.map(|it| it.app.to_string());
+        note.finish(&*node, app.unwrap_or_default()).await;
+    });
 }
 
 /// Changes an override for a client of the Nacos or `/v1` API, and audits that.
 pub(crate) async fn change_for_client(
-    node: &dyn AdminNode,
+    node: &Rc<dyn AdminNode>,
     caller: &Caller,
     service: &DataInfoId,
     address: &InstanceAddress,
     requested: &OverrideChange,
 ) -> Result<(), Refusal> {
     check_client(&node.meta(), caller.peer.ip())?;
-    let result = change(node, caller, service, address, requested).await;
+    let who = match &caller.principal {
+        Some(principal) => format!("key {}", principal.name),
+        None => author(caller).to_string(),
+    };
+    let by = format!("{who} from {}", caller.peer.ip());
+    let result = change(node, caller, &by, service, address, requested).await;
     // The gateway logs other refusals, with a rate limit. After this one the outcome is unknown.
     let failure = result.as_ref().err();
     let unknown = failure.filter(|it| it.kind == RefusalKind::Unavailable);
     if matches!(result, Ok(true)) || unknown.is_some() {
         let params = format!("{}&{requested}", describe(service, address));
-        let who = match &caller.principal {
-            Some(principal) => format!("key {}", principal.name),
-            None => author(caller).to_string(),
-        };
         let who = format!("{who} over {}", caller.protocol.as_str());
         let why = unknown.map(|it| it.message.as_str());
         audit_change(AUDIT_ACTION, &params, &who, Some(caller.peer), why);
@@ -80,15 +114,29 @@ pub(crate) async fn change_for_client(
 }
 
 /// Removes what is left of an override that has ended, and audits that.
-pub(crate) async fn end(node: &dyn AdminNode, ending: &Ending) {
+pub(crate) async fn end(node: &Rc<dyn AdminNode>, ending: &Ending) {
     let id = overrides::id(&ending.service, &ending.address);
     let decide = |settings: &MetaState| {
         let next = Override::load(settings, &id).ended(ending);
         Ok(overrides::store_command(settings, &id, &next))
     };
+    let (service, address) = (&ending.service, &ending.address);
+    let lift = OverrideChange {
+        lift: true,
+        ..OverrideChange::default()
+    };
+    let note = OverrideNote::begin(&**node, service, address, &lift).await;
     // After a failure, the core requests it again.
-    if matches!(commit(node, decide).await, Ok(true)) {
-        let target = describe(&ending.service, &ending.address);
+    if matches!(commit(&**node, decide).await, Ok(true)) {
+        if let Some(note) = note {
+            record(
+                node,
+                note.ending(ending.reason.to_string()),
+                service,
+                address,
+            );
+        }
+        let target = describe(service, address);
         let params = format!("{target}&lift=true&reason={}", ending.reason);
         audit_change(AUDIT_ACTION, &params, "automatic", None, None);
     }

@@ -9,6 +9,7 @@ mod scan;
 
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_core::history::HistoryFilter;
 use rollcall_core::meta::balance::Transfers;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::NameSearch;
@@ -40,6 +41,8 @@ pub enum AdminPeerQuery {
     Balance(BalanceQuery),
     /// A query for the Nacos catalog. Its answer is bincode.
     Catalog(CatalogPeerQuery),
+    /// A query about the history of changes.
+    History(HistoryQuery),
 }
 
 impl AdminPeerQuery {
@@ -48,10 +51,23 @@ impl AdminPeerQuery {
         match self {
             Self::Overrides(_) => 3,
             Self::Operator(_) | Self::Balance(_) | Self::Catalog(_) => 4,
-            Self::Console(Survey::Scan(_) | Survey::Health(_)) => 5,
+            Self::Console(Survey::Scan(_) | Survey::Health(_)) | Self::History(_) => 5,
             _ => 1,
         }
     }
+}
+
+/// What a node asks for the history of changes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum HistoryQuery {
+    /// To a data node: the entries in its files.
+    Search(HistoryFilter),
+    /// To a data node: store the note with this JSON.
+    Note(String),
+    /// To the owner of a service: the version of its list.
+    Version(DataInfoId),
+    /// To a session or data node: its subscribers, with their acknowledgements.
+    Subscribers(HistoryFilter),
 }
 
 /// What a node asks to move clients between nodes.

@@ -30,7 +30,7 @@ use super::node::{AdminNode, NodePhase};
 use super::params::Params;
 use super::reply::{self, ApiError};
 use super::routes::{self, RouteMatch};
-use super::{Role, auth, gather};
+use super::{Role, auth, gather, history};
 use crate::runtime::port_hint::PortHint;
 
 /// The state shared by all admin ports of a node.
@@ -150,9 +150,13 @@ impl AdminServer {
             // The audit log still records what was asked.
             Err(error) => (Params::from_query(query), Some(error)),
         };
+        let caller = route
+            .is_change()
+            .then(|| format!("{grant} from {}", request.peer.ip()));
         let call = ApiCall {
             capture,
             admin_role: grant.admin_role,
+            caller: caller.unwrap_or_default(),
             configs: std::mem::take(&mut grant.configs),
             params,
             warnings: Rc::clone(&self.warnings),
@@ -168,7 +172,8 @@ impl AdminServer {
                 why: "this node is starting and waiting for its cluster; see /api/cluster".into(),
             })
         } else {
-            self.dispatch(role, route.endpoint, &call).await
+            let dispatched = self.dispatch(role, route.endpoint, &call);
+            history::attributed(&*self.node, route, &call.caller, dispatched).await
         };
         if let Some(entry) = audited {
             entry.finish(&outcome, self.node.wall_ms());
@@ -247,6 +252,8 @@ impl AdminServer {
             Endpoint::TimeScale => Ok(api::time_scale::show(&**node)),
             Endpoint::Keys => Ok(api::keys::list(&**node)),
             Endpoint::Instances => api::instances::list(&**node, call).await,
+            Endpoint::History => history::list(&**node, &call.params).await,
+            Endpoint::Subscribers => history::subscribers::list(&**node, &call.params).await,
             Endpoint::Overrides => api::instances::list_overrides(&**node, call),
             Endpoint::Root => Ok(console::redirect(console::ROOT)),
             Endpoint::Console(page) => console::render(&self.page_context(call), page).await,
@@ -391,7 +398,7 @@ impl AdminServer {
             AdminChange::Put => api::meta::put(node, call, &self.access).await,
             AdminChange::Remove => api::meta::remove(node, call, &self.access).await,
             AdminChange::Shutdown => api::meta::shutdown(node, call).await,
-            AdminChange::Override(action) => api::instances::change(node, call, action).await,
+            AdminChange::Override(action) => api::instances::change(&self.node, call, action).await,
             AdminChange::Config(action) => self.dispatch_config(action, call).await,
             AdminChange::MoveClients(which) => api::nacos::move_clients(node, call, which).await,
         }

@@ -5,6 +5,7 @@
 mod configs;
 mod flags;
 pub mod help;
+mod history;
 mod instance;
 pub mod manual;
 mod topics;
@@ -25,6 +26,7 @@ use crate::config::{HTTP_VARIABLE, units};
 
 pub use configs::{ConfigsCommand, EntryArgs, ImportArgs, ListArgs, OnConflict, SetArgs};
 pub use flags::Flags;
+pub use history::HistoryArgs;
 pub use instance::{InstanceArgs, InstanceCommand, OverrideArgs};
 
 /// The parsed command line.
@@ -125,6 +127,8 @@ pub enum Command {
         #[command(flatten)]
         admin: AdminArgs,
     },
+    /// Show when instances joined or left a list, and why
+    History(HistoryArgs),
     /// Take instances offline or online, and change their weight or metadata
     Instance {
         /// The subcommand

@@ -60,9 +60,9 @@ struct ParsedOverride {
 }
 
 /// One request, as each of the two APIs takes it: a method and a path.
-struct Routes {
-    admin: (&'static str, String),
-    v1: (&'static str, String),
+pub(super) struct Routes {
+    pub(super) admin: (&'static str, String),
+    pub(super) v1: (&'static str, String),
 }
 
 impl InstanceCommand {
@@ -247,7 +247,11 @@ fn change_routes(instance: &InstanceArgs, admin_action: &str, v1_method: &'stati
 }
 
 /// Sends a request to the API that admits this client, and returns the body of the response.
-fn request(client: &AdminClient, routes: &Routes, body: &str) -> Result<String, StatusError> {
+pub(super) fn request(
+    client: &AdminClient,
+    routes: &Routes,
+    body: &str,
+) -> Result<String, StatusError> {
     let send = |(method, path): &(&str, String)| client.send(method, path, body);
     let lacks_v1 = |response: &AdminResponse| {
         response.status == 404

@@ -27,6 +27,10 @@ pub struct DataConfig {
     /// How long disconnected publishers stay listed if a service would lose more than half of its publishers in that time.
     #[serde(rename = "protect_ms", serialize_with = "as_millis")]
     pub protect: Duration,
+    /// The size of the history files; 0 turns the history off.
+    pub history_bytes_max: u64,
+    /// Whether each entry of the history is also logged.
+    pub history_log: bool,
 }
 
 impl DataConfig {
@@ -51,6 +55,13 @@ impl DataConfig {
                 limits::LIST_PROTECTION_PERIOD,
                 0..=60_000,
             ),
+            history_bytes_max: settings.number(
+                section,
+                "history_bytes_max",
+                limits::HISTORY_BYTES_DEFAULT,
+                0..=limits::HISTORY_BYTES_MAX,
+            ),
+            history_log: settings.parsed(section, "history_log", false, "must be true or false"),
         }
     }
 }

@@ -194,8 +194,8 @@ impl Control {
             events.into_iter().for_each(|event| member.handle(event));
         }
         for ending in endings {
-            let control = Rc::clone(self);
-            rt::spawn(async move { overrides::end(&*control, &ending).await });
+            let node: Rc<dyn crate::admin::AdminNode> = Rc::clone(self) as _;
+            rt::spawn(async move { overrides::end(&node, &ending).await });
         }
         for (core, number, request) in requests {
             let control = Rc::clone(self);

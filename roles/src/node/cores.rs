@@ -279,7 +279,8 @@ async fn prepare_core(
         federation,
     };
     let transport = CoreTransport::new(mesh, links);
-    let mut worker = Worker::new(assignment.core, handler, frontends, transport, files);
+    let worker = Worker::new(assignment.core, handler, frontends, transport, files);
+    let mut worker = worker.with_history(plan.history.clone());
     match worker.prepare_journal(wakeup).await {
         Some(failure) if journals.needs_migration() => Err(StartError::Unavailable(format!(
             "cannot rewrite the journal for a different number of cores: {failure}; free disk space, or start with the previous number of cores"

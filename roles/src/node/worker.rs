@@ -7,6 +7,7 @@
 mod commands;
 mod drain;
 mod gateway;
+mod history;
 mod leases;
 mod peers;
 mod queries;
@@ -30,6 +31,7 @@ use rollcall_io::file::{AsyncDirectory, DiskErrorKind};
 use rollcall_io::mesh::{Mesh, MeshAddress};
 use rollcall_io::net::Net;
 
+use crate::data::history::HistoryStore;
 use crate::runtime::messages::{MeshMessage, ToControl};
 use crate::session::apis::ClientApis;
 use crate::session::bolt::cancel::CancelPolicy;
@@ -51,6 +53,8 @@ pub(crate) struct Worker {
     transport: CoreTransport,
     /// The journal's directory, unless the journal is off.
     journal_files: Option<AsyncDirectory>,
+    /// `None` if the history is off.
+    history: Option<HistoryStore>,
     queries: QueryQueue,
     /// The client connections that are being moved to other nodes.
     handover: Option<ClientHandover>,
@@ -115,6 +119,7 @@ impl Worker {
             frontends,
             transport,
             journal_files,
+            history: None,
             queries: QueryQueue::default(),
             handover: None,
             shutdown: ShutdownState::default(),
@@ -176,6 +181,7 @@ impl Worker {
                     .await;
             }
         }
+        self.flush_history();
     }
 
     /// Runs one iteration of the event loop. Returns whether there was work.
@@ -263,6 +269,12 @@ impl Worker {
             self.frontends.apis.nacos.flush();
         }
         let mut worked = self.transport.mesh.flush() || self.is_deferring_flush;
+        if self
+            .history_due_at()
+            .is_some_and(|at| at <= self.now().monotonic)
+        {
+            self.flush_history();
+        }
         worked |= self.answer_next_query();
         // A message that is still unsent after the flush has found its channel full.
         self.update_congestion();
@@ -448,10 +460,18 @@ impl Worker {
             .as_ref()
             .and_then(|dns| dns.next_timeout());
         let engine = self.handler.engine.next_timeout();
-        [engine, handover, gateway, dns, self.shutdown.deadline]
-            .into_iter()
-            .flatten()
-            .min()
+        let history = self.history_due_at();
+        [
+            engine,
+            handover,
+            gateway,
+            dns,
+            history,
+            self.shutdown.deadline,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Whether the core was told to stop, and the journal is sealed or the deadline has passed.

@@ -18,6 +18,7 @@ use rollcall_core::gateway::leases::LeaseMessage;
 use rollcall_core::gateway::probes::ClusterPorts;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Grant, Refusal};
+use rollcall_core::history::HistoryFilter;
 use rollcall_core::meta::config::ConfigCommand;
 use rollcall_core::meta::overrides::{EffectiveInstance, Ending, OverrideChange};
 use rollcall_core::meta::{MetaCommand, MetaState};
@@ -169,6 +170,8 @@ pub(crate) enum ControlRequest {
     Override(Box<OverrideRequest>),
     /// List the instances of a service, or those at one address, with their overrides applied.
     Instances(DataInfoId, Option<InstanceAddress>),
+    /// Search the history of one service.
+    History(Box<HistoryFilter>),
 }
 
 /// The response to the [`ControlRequest`] variant of the same name.
@@ -194,6 +197,8 @@ pub(crate) enum ControlResponse {
     Override(Result<(), Refusal>),
     /// The instances, including the disabled ones.
     Instances(Result<Vec<EffectiveInstance>, Refusal>),
+    /// The JSON of the entries, or why there is none.
+    History(Result<String, String>),
 }
 
 /// A change of a stored value by a caller that is an operator, or may publish the service.

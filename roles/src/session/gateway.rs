@@ -12,6 +12,7 @@ mod connection;
 mod connectionless;
 mod control;
 mod credentials;
+mod history;
 mod http_error;
 mod leases;
 mod list;

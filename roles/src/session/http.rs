@@ -12,6 +12,7 @@
 //! PUT    /v1/services/NAME/PROVIDER          register for ?ttl=SECONDS; repeat to renew
 //! DELETE /v1/services/NAME/PROVIDER          deregister
 //! GET    /v1/instances/NAME                  list instances, including disabled ones
+//! GET    /v1/history/NAME                    list the changes of instances, with their causes
 //! GET    /v1/services/NAME/ADDRESS/override  read an override; PUT changes it and DELETE lifts it
 //! ```
 
@@ -33,10 +34,12 @@ use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol};
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::NacosService;
+use rollcall_io::clock::Clock;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 use serde_json::json;
 
-use crate::admin::reply;
+use crate::admin::params::Params;
+use crate::admin::{history, reply};
 use crate::session::gateway::{Gateway, HttpError};
 
 use lists::ListResponder;
@@ -126,6 +129,14 @@ impl HttpApi {
                 leases::end(gateway, caller, id(name)?, provider).await
             }
             (V1Route::Instances(name), _) => overrides::instances(gateway, &subscribe(name)?).await,
+            (V1Route::History(name), _) => {
+                let grant = subscribe(name)?;
+                let params = Params::from_query(request.head.uri.query());
+                let filter = history::parse_filter(&params, Clock::now().wall_ms);
+                let filter = filter.map_err(|why| bad_request(why.to_string()))?;
+                let json = gateway.history_of(&grant, filter).await?;
+                Ok(reply::typed(reply::JSON, json))
+            }
             (V1Route::Override(name, address), "GET") => {
                 overrides::read(gateway, &subscribe(name)?, address).await
             }

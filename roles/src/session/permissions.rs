@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use rollcall_core::auth::ANONYMOUS;
 use rollcall_core::gateway::{ConnectionIdentity, Credential, Guard, Principal, Refusal};
+use rollcall_core::history::Cause;
 use rollcall_core::limits;
 use rollcall_core::model::names::{ConnectId, RegisterId, RegistrationOwner, Uuid};
 use rollcall_core::protocol::bolt::Frame;
@@ -160,10 +161,11 @@ impl BoltPermissions {
         let client = self.clients.entry(id).or_default();
         let former_owners = client.former_owners.iter().filter(|&&it| it != owner);
         let withdrawals = former_owners.map(|&former| {
-            ClientRequest::Withdraw(RegistrationInfo {
+            let info = RegistrationInfo {
                 register_id: client_id.scoped_to(former),
                 ..info.clone()
-            })
+            };
+            ClientRequest::Withdraw(info, Cause::Replaced)
         });
         let withdrawals = withdrawals.collect();
         if !reply_to.one_way {

@@ -62,6 +62,11 @@ const commands = {
     await found(command).waitFor();
   },
 
+  // Hiding the caret would need an inline style, which the console's policy forbids.
+  async screenshot(command) {
+    await page.screenshot({ path: command.path, fullPage: true, caret: 'initial' });
+  },
+
   // How many there are at this moment, for what must not be there.
   async count(command) {
     const count = await page.locator(command.selector, { hasText: command.text }).count();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
+use rollcall_core::history::{Cause, Change, HistoryEntry};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
@@ -41,6 +42,8 @@ pub(super) struct SimLeaseClient {
     sent_at: Instant,
     /// Until when the client must be listed by its latest response, and by the one before.
     listed_until: [Instant; 2],
+    /// Whether the history says that the client is listed.
+    is_in_history: bool,
 }
 
 impl SimLeaseClient {
@@ -61,6 +64,7 @@ impl SimLeaseClient {
             waits_for: None,
             sent_at: Instant::default(),
             listed_until: Default::default(),
+            is_in_history: false,
         }
     }
 
@@ -130,6 +134,34 @@ impl SimLeaseClient {
         if now.since(self.sent_at) < SETTLE_TIME {
             self.listed_until[0] = self.listed_until[1];
         }
+    }
+
+    /// Checks that the new entries explain the list, and that each removal has a possible cause.
+    pub(super) fn check_history(
+        &mut self,
+        is_listed: bool,
+        entries: &[HistoryEntry],
+    ) -> Result<(), String> {
+        for entry in entries
+            .iter()
+            .filter(|it| it.address == self.instance.to_string())
+        {
+            self.is_in_history = entry.change != Change::Removed;
+            let has_deregistered =
+                matches!(self.phase, Phase::Deregistering | Phase::Deregistered(_));
+            let is_possible = match entry.cause {
+                Cause::Deregistered => has_deregistered,
+                Cause::HeartbeatTimeout | Cause::GraceExpired | Cause::Resync => true,
+                _ => self.is_in_history,
+            };
+            if !is_possible {
+                return Err(format!("wrong cause: {entry:?} for {self:?}"));
+            }
+        }
+        if self.is_in_history != is_listed {
+            return Err(format!("the history does not explain the list: {self:?}"));
+        }
+        Ok(())
     }
 
     /// Checks the client's entry in the list. A client that is confirmed gone starts over.

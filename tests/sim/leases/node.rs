@@ -14,6 +14,7 @@ use rollcall_core::gateway::homes::Homes;
 use rollcall_core::gateway::leases::{
     LeaseClient, LeaseEffect, LeaseEvent, LeaseKey, LeaseMessage, LeaseReply, Leases, PublishError,
 };
+use rollcall_core::history::{BlockPool, Recorder};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Machine, Now};
 use rollcall_core::model::names::{
@@ -23,6 +24,7 @@ use rollcall_core::model::version::DatumVersion;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::{ClientResponse, ReplyTo};
 use rollcall_core::session::{ClosedBy, Event, RefusalReason, Session, SessionIdentity};
+use rollcall_core::support::budget::MemoryBudget;
 use rollcall_core::support::tables::Seed;
 
 /// The lease machines of a node. They share one engine.
@@ -64,7 +66,9 @@ impl LeaseNode {
         let (me, seed) = (at(0), Seed(node.0));
         let session = Session::new(SessionIdentity::new(me, incarnation.0, 1), seed);
         let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
-        let data = data.with_session_grace(limits::GRACE);
+        let mut data = data.with_session_grace(limits::GRACE);
+        let pool = BlockPool::new(&MemoryBudget::new(usize::MAX), 1);
+        data.record_history(Recorder::new(pool));
         let options = EngineOptions { me, cores: 1, seed };
         let machine = |core| Leases::new(now, Homes::new(at(core), CORES, Vec::new()));
         Self {
@@ -173,9 +177,9 @@ impl LeaseNode {
                     let id = self.submit(&key, |info| ClientRequest::Publisher { info, boxes });
                     self.publishes.insert(id, (core, number));
                 }
-                LeaseEffect::Remove { key, .. } => {
+                LeaseEffect::Remove { key, cause, .. } => {
                     assert!(self.connections.contains_key(key.client()));
-                    self.submit(&key, ClientRequest::Withdraw);
+                    self.submit(&key, |info| ClientRequest::Withdraw(info, cause));
                 }
                 LeaseEffect::Close(client) => {
                     let connect_id = self.connections.remove(&client).expect("it is open");

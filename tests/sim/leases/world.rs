@@ -11,6 +11,7 @@ use rollcall_core::cluster::slots::{
 use rollcall_core::gateway::homes::{HomeCandidate, Homes};
 use rollcall_core::gateway::leases::{LeaseClient, LeaseEvent, LeaseMessage};
 use rollcall_core::gateway::{Caller, Protocol};
+use rollcall_core::history::entries_in;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
 
@@ -297,12 +298,21 @@ impl LeaseWorld {
     }
 
     fn check_lists(&mut self) -> Result<(), String> {
-        let data = self.nodes[&DATA_NODE].engine.data();
+        let data = self
+            .nodes
+            .get_mut(&DATA_NODE)
+            .expect("it runs")
+            .engine
+            .data_mut();
+        let blocks: Vec<_> = data.history().expect("it is on").take_blocks().collect();
+        let entries = blocks.iter().flat_map(|it| entries_in(it.records()));
+        let entries: Vec<_> = entries.collect();
         for client in &mut self.clients {
             let datum = data.datum(&client.service);
             let publisher = datum.and_then(|it| it.find(&client.register_id));
             let text = publisher.and_then(|it| it.boxes.texts().flatten().next());
             let text = text.map(|it| it.to_string_lossy().into_owned());
+            client.check_history(text.is_some(), &entries)?;
             client.check(self.now.monotonic, text.as_deref(), &self.faults)?;
         }
         Ok(())

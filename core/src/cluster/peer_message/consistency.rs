@@ -42,6 +42,7 @@ impl PeerMessage {
                 .iter()
                 .all(|entry| is_in_slot(&entry.data_info_id) && is_entry_valid(entry)),
             PeerPayload::Digests(_)
+            | PeerPayload::Causes(_)
             | PeerPayload::ToSession(_)
             | PeerPayload::ResyncRequest
             | PeerPayload::MemoryStatus { .. }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::replication::ReplicationEntry;
 use crate::cluster::slots::Slot;
-use crate::machine::Instant;
+use crate::machine::{Instant, Now};
 use crate::model::names::DataInfoId;
 
 use crate::data::ShardState;
@@ -23,6 +23,15 @@ impl<'a> ReplicaWriter<'a> {
 
     /// Sets the version of a service and, if the step has one, the state of a registration.
     pub(super) fn apply(&mut self, now: Instant, step: ReplicationEntry) {
+        self.write(now, step, None);
+    }
+
+    /// Like `apply`, for a change that the owner has just made. It is recorded in the history.
+    pub(super) fn apply_change(&mut self, now: Now, step: ReplicationEntry) {
+        self.write(now.monotonic, step, Some(now));
+    }
+
+    fn write(&mut self, now: Instant, step: ReplicationEntry, changed_at: Option<Now>) {
         let (state, id, version) = (&mut *self.state, &step.data_info_id, step.version);
         state.versions.raise(version);
         let datum = state.datums.get_or_insert(id);
@@ -41,6 +50,10 @@ impl<'a> ReplicaWriter<'a> {
             }
             if let Some(old) = old.as_ref().filter(|it| it.awaits_client()) {
                 state.retention.remove_awaited(old, &mut state.capacity);
+            }
+            if let Some(now) = changed_at {
+                let changed = [old.as_deref(), new.as_deref()];
+                state.history.on_replicated(now, id, version, changed);
             }
             match (old, new) {
                 (old, Some(new)) => state.journal.put(id, &new, old.as_deref(), version),

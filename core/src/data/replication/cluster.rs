@@ -360,6 +360,10 @@ impl Topology for ShardCluster {
         self.memory.exceeded_limit(slot, publisher, stored_bytes)
     }
 
+    fn sends_causes(&self, node: NodeId) -> bool {
+        self.protocols.supports(node, 5)
+    }
+
     fn mark_dirty(&mut self, data_info_id: &DataInfoId, register_id: Option<&RegisterId>) {
         let slot = self.table.slot_of(data_info_id);
         // Replicas that continue from the base also need what changes during the takeover.

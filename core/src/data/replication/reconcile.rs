@@ -8,6 +8,7 @@ use crate::cluster::exchange::Denial;
 use crate::cluster::replication::{ReplicatedClaim, ReplicatedRegistration, ReplicationEntry};
 use crate::cluster::resync::{self, Resync, VisibleList};
 use crate::cluster::slots::{Slot, SlotTable};
+use crate::history::Cause;
 use crate::machine::Now;
 use crate::model::names::{DataInfoId, Incarnation, NodeId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
@@ -66,7 +67,7 @@ impl<'a> Reconciler<'a> {
         let removals = writer.state.datums.removals_in(slot, is_sender, true);
         for (data_info_id, register_id, removal) in removals {
             if !resent.contains(&(data_info_id.clone(), register_id.clone())) {
-                writer.remove(now, data_info_id, register_id, &removal);
+                writer.remove(now, data_info_id, register_id, &removal, Cause::Resync);
             }
         }
         resync.visible
@@ -89,7 +90,7 @@ impl<'a> Reconciler<'a> {
         writer.topology.mark_dirty(data_info_id, Some(register_id));
         if let Some(datum) = writer.state.datums.get_mut(data_info_id) {
             let change = datum.apply_tombstone(register_id, highest);
-            writer.commit(now, data_info_id, change);
+            writer.commit(now, data_info_id, change, Cause::Resync);
         }
     }
 

@@ -22,6 +22,7 @@ use super::cluster::ShardCluster;
 use super::dirty::RetainedEntries;
 use super::ownership::{Ownership, ReplicaStream};
 use crate::data::datum::Datum;
+use crate::data::history::ShardHistory;
 use crate::data::store::DatumStore;
 use crate::data::{Effect, ShardState};
 
@@ -30,6 +31,7 @@ pub(super) struct StreamSender<'a> {
     cluster: &'a mut ShardCluster,
     datums: &'a DatumStore,
     tombstones: &'a Tombstones,
+    history: &'a mut ShardHistory,
     /// The queue of datums that need a notice. Deferred notices return to it.
     changed: &'a mut VecDeque<DataInfoId>,
 }
@@ -40,6 +42,7 @@ impl<'a> StreamSender<'a> {
             cluster,
             datums: &state.datums,
             tombstones: &state.tombstones,
+            history: &mut state.history,
             changed: &mut state.outbox.changed,
         }
     }
@@ -89,8 +92,13 @@ impl<'a> StreamSender<'a> {
             }
             entries.push(entry);
         }
+        let hints = self.history.take_for_replicas(&entries);
         let mut in_full = SmallVec::<[ReplicaStream; 4]>::new();
         for stream in streams {
+            if !hints.is_empty() {
+                let content = PeerPayload::Causes(hints.clone());
+                out.push(self.cluster.to_peer(stream.node, slot, epoch, content));
+            }
             let Some(entries) = retained.take_for((stream.node, stream.incarnation), count) else {
                 in_full.push(stream);
                 continue;

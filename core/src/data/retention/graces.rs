@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::cluster::slots::{Slot, SlotTable};
+use crate::history::Cause;
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::names::{Incarnation, NodeId};
@@ -154,7 +155,8 @@ impl<T: Topology> GraceHandler<'_, T> {
                 .datums
                 .removals_in(slot, is_expired, false);
             for (data_info_id, register_id, removal) in removals {
-                self.writer.remove(now, data_info_id, register_id, &removal);
+                let (writer, cause) = (&mut self.writer, Cause::GraceExpired);
+                writer.remove(now, data_info_id, register_id, &removal, cause);
             }
         }
     }
@@ -185,7 +187,7 @@ impl<T: Topology> GraceHandler<'_, T> {
         for (data_info_id, register_ids) in missing {
             self.writer
                 .restart()
-                .remove_all(now, &data_info_id, register_ids);
+                .remove_all(now, &data_info_id, register_ids, Cause::GraceExpired);
         }
         DataReport::RestartGraceEnded { removed, awaited }
     }

@@ -10,13 +10,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::cluster::exchange::Removal;
+use crate::history::{Cause, HintKind};
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::stats::Stats;
 
 use crate::data::ShardWriter;
-use crate::data::datum::Datum;
+use crate::data::datum::{Datum, ListChange};
 use crate::data::topology::Topology;
 
 /// The holds of one shard.
@@ -100,7 +101,15 @@ pub(in crate::data) fn end_holds(writer: &mut ShardWriter<'_, impl Topology>, no
         };
         let contested = datum.contested_ids();
         for change in datum.end_holds() {
-            writer.commit(now, &data_info_id, change);
+            let history = &mut writer.state.history;
+            let cause = match &change {
+                ListChange::Removed { old } => {
+                    history.take_cause(now, HintKind::Held, &data_info_id, &old.register_id)
+                }
+                _ => None,
+            };
+            let cause = cause.unwrap_or(Cause::ConnectionClosed);
+            writer.commit(now, &data_info_id, change, cause);
         }
         for register_id in contested {
             writer

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::history::Cause;
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::clients::ClientSelector;
@@ -216,14 +217,14 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
         };
         let missing: Vec<_> = datum.awaited().map(|it| it.register_id.clone()).collect();
         state.retention.expired_count += missing.len();
-        self.remove_all(now, data_info_id, missing);
+        self.remove_all(now, data_info_id, missing, Cause::GraceExpired);
     }
 
     /// Removes the publishers that await one of `clients`, at an operator's request.
     pub(in crate::data) fn expel(&mut self, now: Now, clients: &ClientSelector) {
         let awaited = find_awaited(self.writer.state, self.writer.topology, clients);
         for (data_info_id, register_ids) in awaited {
-            self.remove_all(now, &data_info_id, register_ids);
+            self.remove_all(now, &data_info_id, register_ids, Cause::Operator);
         }
     }
 
@@ -233,11 +234,12 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
         now: Now,
         data_info_id: &DataInfoId,
         register_ids: Vec<RegisterId>,
+        cause: Cause,
     ) {
         for register_id in register_ids {
             if let Some(datum) = self.writer.state.datums.get_mut(data_info_id) {
                 let change = datum.remove_listed(&register_id);
-                self.writer.commit(now, data_info_id, change);
+                self.writer.commit(now, data_info_id, change, cause);
             }
         }
     }

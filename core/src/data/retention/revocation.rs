@@ -3,6 +3,7 @@
 
 use crate::cluster::exchange::Removal;
 use crate::gateway::KeyChange;
+use crate::history::Cause;
 use crate::machine::Now;
 
 use crate::data::ShardWriter;
@@ -30,7 +31,9 @@ pub(in crate::data) fn revoke<T: Topology>(
     for (service, claim) in ended {
         let id = claim.register_id.clone();
         if claim.awaits_client() {
-            writer.restart().remove_all(now, &service, vec![id]);
+            writer
+                .restart()
+                .remove_all(now, &service, vec![id], Cause::Revoked);
         } else {
             let removal = Removal {
                 holder: claim.holder,
@@ -38,7 +41,7 @@ pub(in crate::data) fn revoke<T: Topology>(
                 may_return: false,
                 successor: None,
             };
-            writer.remove(now, service, id, &removal);
+            writer.remove(now, service, id, &removal, Cause::Revoked);
         }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+mod history;
 mod invalid;
 mod lost_copies;
 mod moves;

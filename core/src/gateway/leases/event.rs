@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::gateway::homes::Homes;
 use crate::gateway::{Caller, Refusal};
+use crate::history::Cause;
 use crate::model::names::{CoreId, NodeId};
 
 use super::key::{LeaseClient, LeaseKey};
@@ -70,6 +71,8 @@ pub enum LeaseEffect {
         holder: Caller,
         /// The value.
         text: Arc<str>,
+        /// Why it is published.
+        cause: Cause,
     },
     /// Remove the registration of a lease.
     Remove {
@@ -77,8 +80,8 @@ pub enum LeaseEffect {
         key: Arc<LeaseKey>,
         /// The caller that published it.
         holder: Caller,
-        /// The client deregistered. Otherwise the lease has expired or moved.
-        is_explicit: bool,
+        /// Why it ends.
+        cause: Cause,
     },
     /// Close the connection of a client that has no published lease left.
     Close(LeaseClient),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::gateway::homes::{HomeCandidate, Homes};
 use crate::gateway::{Caller, Refusal, RefusalKind};
+use crate::history::Cause;
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::DataInfoId;
@@ -40,6 +41,8 @@ struct PendingPublish {
     /// The request that waits for the result, and its reply if that is a success.
     waiting: Option<(CallId, LeaseReply)>,
     is_retry: bool,
+    /// The cause, unless the lease is overdue.
+    cause: Cause,
 }
 
 impl LeaseTable {
@@ -157,6 +160,7 @@ impl LeaseTable {
             key,
             waiting: Some((call, LeaseReply::Registered { interval_ms })),
             is_retry: false,
+            cause: Cause::Registered,
         };
         self.start_publish(pending, out);
         None
@@ -191,15 +195,18 @@ impl LeaseTable {
         let mut shortest_ms = u32::MAX;
         let keys = self.resolve(write, in_any_cluster);
         for key in &keys {
-            let must_publish = self.store.update(key, |lease| {
-                let must_publish =
-                    lease.terms.mark_healthy() || lease.is_overdue || lease.is_copy();
+            let cause = self.store.update(key, |lease| {
+                let cause = if lease.terms.mark_healthy() || lease.is_overdue {
+                    Some(Cause::HeartbeatResumed)
+                } else {
+                    lease.is_copy().then_some(Cause::Registered)
+                };
                 lease.renew(now, write.stamp);
                 shortest_ms = shortest_ms.min(lease.terms.interval_ms);
-                must_publish
+                cause
             });
-            if must_publish == Some(true) {
-                self.publish(key, out);
+            if let Some(cause) = cause.flatten() {
+                self.publish(key, cause, out);
             }
         }
         if keys.is_empty() {
@@ -223,16 +230,17 @@ impl LeaseTable {
             return LeaseReply::Unknown;
         }
         self.ended.insert(&key, stamp.max(write.stamp));
-        self.remove(&key, true, out);
+        self.remove(&key, Cause::Deregistered, out);
         LeaseReply::Ended
     }
 
     /// Publishes the current state of a lease. No request waits for the result.
-    fn publish(&mut self, key: &Arc<LeaseKey>, out: &mut Effects) {
+    fn publish(&mut self, key: &Arc<LeaseKey>, cause: Cause, out: &mut Effects) {
         let pending = PendingPublish {
             key: Arc::clone(key),
             waiting: None,
             is_retry: false,
+            cause,
         };
         self.start_publish(pending, out);
     }
@@ -248,6 +256,11 @@ impl LeaseTable {
                 key: Arc::clone(&pending.key),
                 holder: lease.holder.clone(),
                 text: lease.visible_text(),
+                cause: if lease.is_overdue {
+                    Cause::HeartbeatTimeout
+                } else {
+                    pending.cause
+                },
             }
         }));
         self.publishing.insert(number, pending);
@@ -283,7 +296,7 @@ impl LeaseTable {
                     lease.renewed_at = now;
                 }
             })),
-            None => self.remove(&pending.key, false, out),
+            None => self.remove(&pending.key, Cause::Refused, out),
         }
         if let Some((call, reply)) = pending.waiting {
             if is_latest && result.is_ok() {
@@ -301,23 +314,23 @@ impl LeaseTable {
             let is_earlier = |it: &Lease| it.stamp <= stamp && !it.is_awaited;
             if other != *key && self.store.get(&other).is_some_and(is_earlier) {
                 self.ended.insert(&other, stamp);
-                self.remove(&other, false, out);
+                self.remove(&other, Cause::Replaced, out);
             }
         }
     }
 
-    fn remove(&mut self, key: &Arc<LeaseKey>, is_explicit: bool, out: &mut Effects) {
+    fn remove(&mut self, key: &Arc<LeaseKey>, cause: Cause, out: &mut Effects) {
         if let Some(lease) = self.store.remove(key).filter(|it| !it.is_copy()) {
-            self.withdraw(key, lease.holder, is_explicit, out);
+            self.withdraw(key, lease.holder, cause, out);
         }
     }
 
     /// Removes the registration of a lease that the store no longer counts as published.
-    fn withdraw(&self, key: &Arc<LeaseKey>, holder: Caller, is_explicit: bool, out: &mut Effects) {
+    fn withdraw(&self, key: &Arc<LeaseKey>, holder: Caller, cause: Cause, out: &mut Effects) {
         out.push(LeaseEffect::Remove {
             key: Arc::clone(key),
             holder,
-            is_explicit,
+            cause,
         });
         if self.store.published_by(&key.client).is_none() {
             out.push(LeaseEffect::Close(key.client.clone()));
@@ -339,7 +352,7 @@ impl LeaseTable {
         let leases = self.store.iter();
         let denied = leases.filter(|(key, lease)| !is_allowed(&lease.holder, &key.service));
         for key in Vec::from_iter(denied.map(|(key, _)| Arc::clone(key))) {
-            self.remove(&key, false, out);
+            self.remove(&key, Cause::Revoked, out);
         }
     }
 
@@ -375,8 +388,8 @@ impl LeaseTable {
             Step::Publish
         });
         match step {
-            Some(Step::Remove) => self.remove(&key, false, out),
-            Some(Step::Publish) => self.publish(&key, out),
+            Some(Step::Remove) => self.remove(&key, Cause::HeartbeatTimeout, out),
+            Some(Step::Publish) => self.publish(&key, Cause::Registered, out),
             Some(Step::Wait) | None => {}
         }
         true
@@ -433,7 +446,7 @@ impl LeaseTable {
             lease.merge(now, offer, sender)
         });
         if has_changed == Some(true) {
-            self.publish(&key, out);
+            self.publish(&key, Cause::Registered, out);
         }
         let publication = self.store.get(&key).map(|it| it.publication);
         // What an isolated node confirms is listed only on that node.
@@ -461,14 +474,14 @@ impl LeaseTable {
             && self.store.get(&key).is_some_and(|it| it.stamp <= stamp)
         {
             self.ended.insert(&key, stamp);
-            return self.remove(&key, true, out);
+            return self.remove(&key, Cause::Deregistered, out);
         }
         let handed_over = self.store.update(&key, |lease| {
             let is_handed_over = lease.on_offered(now, offered, outcome);
             is_handed_over.then(|| (lease.holder.clone(), lease.terms.needs_copy()))
         });
         if let Some((holder, needs_copy)) = handed_over.flatten() {
-            self.withdraw(&key, holder, false, out);
+            self.withdraw(&key, holder, Cause::Moved, out);
             if !needs_copy {
                 self.store.remove(&key);
             }

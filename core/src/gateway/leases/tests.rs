@@ -4,6 +4,7 @@ mod cluster;
 mod homes;
 
 use crate::gateway::{Principal, Protocol};
+use crate::history::Cause;
 use crate::protocol::nacos::Instance;
 
 use super::*;
@@ -84,7 +85,7 @@ fn an_instance_turns_unhealthy_recovers_and_expires() {
     assert_eq!(node.texts(), [UNHEALTHY]);
     node.wait(100);
 
-    assert_eq!(node.removals, [false]);
+    assert_eq!(node.removals, [Cause::HeartbeatTimeout]);
     assert!(node.is_empty());
 }
 
@@ -126,7 +127,7 @@ fn an_address_has_one_instance_whichever_cluster_a_request_names() {
         node.send(1, register(text));
     }
     assert_eq!(node.texts(), [west, "10.0.0.7:81"]);
-    assert_eq!(node.removals, [false], "a move ends no override");
+    assert_eq!(node.removals, [Cause::Replaced], "a move ends no override");
 
     node.wait(20_000);
     assert_eq!(node.send(1, beat(east, FULL)), RENEWED);
@@ -164,7 +165,7 @@ fn a_provider_is_published_again_only_when_its_value_changes() {
     assert_eq!(node.send(1, delete()), LeaseReply::Ended);
 
     assert_eq!(node.send(1, delete()), LeaseReply::Unknown);
-    assert_eq!(node.removals, [true]);
+    assert_eq!(node.removals, [Cause::Deregistered]);
     assert!(node.is_empty());
 }
 

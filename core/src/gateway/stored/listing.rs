@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use crate::gateway::probes::{ProbeHealth, ProbePolicy, ProbeResult, ProbeSchedule, SkipReason};
 use crate::gateway::{Grant, Guard};
+use crate::history::Cause;
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::MetaState;
@@ -21,11 +22,9 @@ use super::settings::SettingsRecord;
 #[derive(Debug)]
 pub enum ListingEffect {
     /// Publish this text.
-    Publish(Grant, RegisterId, String),
-    /// Unpublish an instance that was deregistered.
-    Unpublish(Grant, RegisterId),
-    /// Stop publishing an instance that has moved, has a new owner, or has lost its right.
-    Expire(Grant, RegisterId),
+    Publish(Grant, RegisterId, String, Cause),
+    /// Stop publishing an instance.
+    Remove(Grant, RegisterId, Cause),
     /// Run a probe, and pass the result to [`StoredListing::on_probed`].
     Probe(Probe),
     /// Log that an instance of this service is not probed.
@@ -122,11 +121,11 @@ impl StoredListing {
             return;
         }
         let Some(record) = InstanceRecord::load(id, meta) else {
-            return self.remove(id, ListingEffect::Unpublish);
+            return self.remove(id, Cause::Deregistered);
         };
         let service = record.persistent.service.id();
         let Some(grant) = Author::grant(record.author.as_ref(), guard, &service) else {
-            return self.remove(id, ListingEffect::Expire);
+            return self.remove(id, Cause::Revoked);
         };
         let homes = self.homes.as_ref();
         let is_here = homes.is_some_and(|homes| homes.is_here(&record.persistent.instance));
@@ -141,7 +140,7 @@ impl StoredListing {
                 let until = now + limits::NACOS_PERSISTENT_HANDOVER;
                 self.moved.entry(id.clone()).or_insert(until);
             }
-            (false, false) => self.remove(id, ListingEffect::Expire),
+            (false, false) => self.remove(id, Cause::Moved),
         }
     }
 
@@ -149,7 +148,10 @@ impl StoredListing {
     pub fn republish(&mut self) {
         self.effects
             .retain(|effect| !matches!(effect, ListingEffect::Publish(..)));
-        let all = self.instances.values().map(ListedInstance::publication);
+        let all = self
+            .instances
+            .values()
+            .map(|it| it.publication(Cause::Registered));
         self.effects.extend(all);
     }
 
@@ -159,7 +161,7 @@ impl StoredListing {
         let moved = self.moved.iter().filter(|&(_, &until)| until <= now);
         let moved: Vec<_> = moved.map(|(id, _)| id.clone()).collect();
         for id in moved {
-            self.remove(&id, ListingEffect::Expire);
+            self.remove(&id, Cause::Moved);
         }
         let Some(policy) = policy else {
             return;
@@ -183,7 +185,12 @@ impl StoredListing {
             let is_reachable = listed.is_healthy();
             let service = listed.grant.service().clone();
             let changed = ListingEffect::HealthChanged(service, probe.address, is_reachable);
-            self.effects.extend([changed, listed.publication()]);
+            let cause = if is_reachable {
+                Cause::ProbePassed
+            } else {
+                Cause::ProbeFailed
+            };
+            self.effects.extend([changed, listed.publication(cause)]);
         }
     }
 
@@ -198,7 +205,7 @@ impl StoredListing {
             record,
             grant,
         };
-        self.effects.push(listed.publication());
+        self.effects.push(listed.publication(Cause::Registered));
         if let Some(address) = listed.address().filter(|_| previous.is_none()) {
             let host = address.ip().to_canonical();
             self.schedule.insert(id.clone(), host, now);
@@ -206,19 +213,23 @@ impl StoredListing {
         let identity = |it: &ListedInstance| (it.grant.service().clone(), it.grant.scope(&it.id()));
         if let Some(previous) = previous.filter(|it| identity(it) != identity(&listed)) {
             let register_id = previous.id();
-            self.effects
-                .push(ListingEffect::Expire(previous.grant, register_id));
+            self.effects.push(ListingEffect::Remove(
+                previous.grant,
+                register_id,
+                Cause::Replaced,
+            ));
         }
         self.moved.remove(id);
         self.instances.insert(id.clone(), listed);
     }
 
-    fn remove(&mut self, id: &DataInfoId, effect: fn(Grant, RegisterId) -> ListingEffect) {
+    fn remove(&mut self, id: &DataInfoId, cause: Cause) {
         if let Some(listed) = self.instances.remove(id) {
             self.schedule.remove(id);
             self.moved.remove(id);
             let register_id = listed.id();
-            self.effects.push(effect(listed.grant, register_id));
+            self.effects
+                .push(ListingEffect::Remove(listed.grant, register_id, cause));
         }
     }
 }
@@ -239,10 +250,10 @@ impl ListedInstance {
         self.health.is_healthy(registered)
     }
 
-    fn publication(&self) -> ListingEffect {
+    fn publication(&self, cause: Cause) -> ListingEffect {
         let mut instance = self.record.persistent.instance.clone();
         instance.healthy = self.is_healthy();
-        ListingEffect::Publish(self.grant.clone(), self.id(), instance.to_string())
+        ListingEffect::Publish(self.grant.clone(), self.id(), instance.to_string(), cause)
     }
 
     /// Returns whether a probe starts. An instance that is not probed has its registered health.
@@ -269,7 +280,7 @@ impl ListedInstance {
             let was_healthy = self.is_healthy();
             self.health = ProbeHealth::default();
             if self.is_healthy() != was_healthy {
-                effects.push(self.publication());
+                effects.push(self.publication(Cause::Registered));
             }
             return false;
         }

@@ -7,6 +7,7 @@ use super::*;
 use crate::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
 use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy, ProbeResult};
 use crate::gateway::{Grant, Guard, Principal, RefusalKind};
+use crate::history::Cause;
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::{MetaCommand, MetaState, OffClient};
@@ -98,9 +99,11 @@ impl Node {
         };
         let effects = self.listing.take_effects().into_iter();
         let described = effects.map(|effect| match effect {
-            ListingEffect::Publish(grant, _, text) => format!("publish {} {text}", name(&grant)),
-            ListingEffect::Unpublish(grant, _) => format!("unpublish {}", name(&grant)),
-            ListingEffect::Expire(grant, _) => format!("expire {}", name(&grant)),
+            ListingEffect::Publish(grant, _, text, _) => format!("publish {} {text}", name(&grant)),
+            ListingEffect::Remove(grant, _, Cause::Deregistered) => {
+                format!("unpublish {}", name(&grant))
+            }
+            ListingEffect::Remove(grant, ..) => format!("expire {}", name(&grant)),
             ListingEffect::Skipped(_, address, _) => format!("skip {address}"),
             ListingEffect::HealthChanged(_, _, is_up) => format!("reachable {is_up}"),
             ListingEffect::Probe(probe) => {

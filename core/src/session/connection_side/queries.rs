@@ -7,8 +7,9 @@ use crate::model::version::DatumVersion;
 use crate::protocol::bolt::Protocol;
 use crate::query::topic::{self, TopicKey};
 use crate::query::{
-    ClientInfo, ConfiguratorRow, ConnectionRow, CoreCounts, PageBuilder, PageCursor, Query,
-    QueryResult, RegistrationRow, ResultPage, RowSize, Selection, SubscribedRow, SubscriberRow,
+    Acknowledgement, ClientInfo, ConfiguratorRow, ConnectionRow, CoreCounts, PageBuilder,
+    PageCursor, Query, QueryResult, RegistrationRow, ResultPage, RowSize, Selection, SubscribedRow,
+    SubscriberRow,
 };
 
 use super::connections::{ClientConnection, ConnectionTable};
@@ -42,15 +43,16 @@ impl ConnectionQueries<'_> {
     ) -> Option<QueryResult> {
         Some(match query {
             Query::Subscribers { selection, after } => {
-                let row = |registration, scope| SubscriberRow {
+                let row = |registration, scope, acknowledged| SubscriberRow {
                     registration,
                     scope,
+                    acknowledged,
                 };
                 QueryResult::Subscribers(self.subscriptions(selection, after, false, row))
             }
             Query::Subscribed { after } => QueryResult::Subscribed(self.subscribed(after)),
             Query::Configurators { selection, after } => {
-                let row = |registration, _| ConfiguratorRow { registration };
+                let row = |registration, _, _| ConfiguratorRow { registration };
                 QueryResult::Configurators(self.subscriptions(selection, after, true, row))
             }
             Query::Connections { address, after } => {
@@ -111,7 +113,7 @@ impl ConnectionQueries<'_> {
         selection: &Selection,
         after: &PageCursor,
         configurators: bool,
-        row: impl Fn(RegistrationRow, Scope) -> T,
+        row: impl Fn(RegistrationRow, Scope, Option<Acknowledgement>) -> T,
     ) -> ResultPage<T> {
         let (start, skipped) = after.position();
         let mut page = PageBuilder::default();
@@ -146,6 +148,7 @@ impl ConnectionQueries<'_> {
                 page.add(row(
                     subscriber_row(key, group, subscriber, peer),
                     group.scope,
+                    subscriber.acknowledgement(),
                 ));
             }
         }

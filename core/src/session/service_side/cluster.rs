@@ -19,6 +19,7 @@ use crate::cluster::peer_message::{PeerMessage, PeerPayload, RetainedPuts};
 use crate::cluster::resend;
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Slot, SlotTable, TableVersion};
+use crate::history::CauseHint;
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::Switch;
@@ -279,6 +280,16 @@ impl SessionClusterHandler<'_> {
     pub(super) fn on_list_answer(&mut self, id: &DataInfoId) {
         let owner = self.cluster.owner_of(id);
         self.cluster.list_requests.on_answer(self.now, id, owner);
+    }
+
+    /// Sends the owner of a service the cause of the next message about a registration.
+    pub(super) fn send_cause(&mut self, service: &DataInfoId, hint: CauseHint) {
+        let slot = self.context.identity.slot(service);
+        if self.cluster.table.row(slot).owner == self.context.identity.me.node {
+            self.out.push(Effect::Cause(hint));
+        } else {
+            self.send(slot, PeerPayload::Causes(vec![hint]));
+        }
     }
 
     /// Records the publishers that a notice removes from the view of version `from`. A standalone

@@ -7,6 +7,7 @@
 //!
 //! A client gets a success only when the owner has its change, or a degraded list shows it.
 
+mod ending;
 mod ledger;
 mod pending;
 mod resends;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster::exchange::{Denial, OwnerLimit, Removal, ToData, Token};
+use crate::history::Cause;
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::clients::ClientSelector;
@@ -31,6 +33,7 @@ use crate::support::tables::Seed;
 use crate::session::core_message::{ClosedBy, CountChange};
 use crate::session::options::SessionOptions;
 use crate::session::refusal::RefusalReason;
+use ending::ClaimEnding;
 use ledger::{ClaimLedger, ClaimOutcome, WithdrawnClaim};
 pub(super) use ledger::{PREFETCH_BATCH, PrefetchTarget};
 pub(super) use pending::{PendingResponse, RegistrationAction};
@@ -411,9 +414,8 @@ impl SessionRegistrations {
     ) {
         match closed_by {
             _ if self.is_draining => {}
-            ClosedBy::Client | ClosedBy::IdleTimeout => {
-                self.remove_all_of(connect_id, true, actions)
-            }
+            ClosedBy::Client => self.remove_all_of(connect_id, ClaimEnding::CLOSED, actions),
+            ClosedBy::IdleTimeout => self.remove_all_of(connect_id, ClaimEnding::SILENT, actions),
             ClosedBy::Server | ClosedBy::Redirect if self.ledger.claim_count(connect_id) == 0 => {}
             // All its claims stay, because it is not certain which of a client's connections is the
             // newer.
@@ -438,6 +440,7 @@ impl SessionRegistrations {
         &mut self,
         mut pending: PendingResponse,
         data_info_id: DataInfoId,
+        cause: Cause,
         actions: &mut Vec<RegistrationAction>,
     ) {
         let connect_id = pending.origin.connect_id;
@@ -449,7 +452,7 @@ impl SessionRegistrations {
             pending.count_change = CountChange::Removed;
         }
         actions.push(pending.accepted());
-        self.remove_claim(connect_id, data_info_id, register_id, false, actions);
+        self.remove_claim(connect_id, data_info_id, register_id, cause.into(), actions);
     }
 
     /// Removes the publishers of these clients that are in a grace period.
@@ -485,7 +488,8 @@ impl SessionRegistrations {
         for (register_id, data_info_id) in claims {
             self.ledger
                 .unindex_claim(connect_id, &data_info_id, &register_id);
-            self.remove_claim(connect_id, data_info_id, register_id, false, actions);
+            let ending = Cause::Operator.into();
+            self.remove_claim(connect_id, data_info_id, register_id, ending, actions);
         }
         count
     }
@@ -517,11 +521,11 @@ impl SessionRegistrations {
     fn remove_all_of(
         &mut self,
         connect_id: ConnectId,
-        may_return: bool,
+        ending: ClaimEnding,
         actions: &mut Vec<RegistrationAction>,
     ) {
         for (register_id, data_info_id) in self.ledger.take_claims(connect_id) {
-            self.remove_claim(connect_id, data_info_id, register_id, may_return, actions);
+            self.remove_claim(connect_id, data_info_id, register_id, ending, actions);
         }
     }
 
@@ -531,7 +535,7 @@ impl SessionRegistrations {
         connect_id: ConnectId,
         data_info_id: DataInfoId,
         register_id: RegisterId,
-        may_return: bool,
+        ending: ClaimEnding,
         actions: &mut Vec<RegistrationAction>,
     ) {
         let withdrawn = self
@@ -543,10 +547,11 @@ impl SessionRegistrations {
             successor,
         }) = withdrawn
         {
+            actions.extend(ending.explain(&data_info_id, &register_id));
             let removal = Removal {
                 holder,
                 precedence,
-                may_return,
+                may_return: ending.may_return,
                 successor,
             };
             self.send_removal(data_info_id, register_id, removal, None, actions);
@@ -582,7 +587,7 @@ impl SessionRegistrations {
             && at <= now
         {
             self.graces.pop_front();
-            self.remove_all_of(connect_id, false, actions);
+            self.remove_all_of(connect_id, Cause::GraceExpired.into(), actions);
         }
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::node::{TestSessionNode, ZONE, registration_info};
+use crate::history::Cause;
 use crate::limits;
 use crate::session::request::ClientRequest;
 use crate::session::{ClosedBy, Event};
@@ -89,7 +90,7 @@ fn withdrawing_keeps_the_claims_of_other_connections() {
     for (client, left) in [(other, &["of one"][..]), (one, &[])] {
         node.request(
             client,
-            ClientRequest::Withdraw(registration_info("s", "pub", 1, ZONE)),
+            ClientRequest::Withdraw(registration_info("s", "pub", 1, ZONE), Cause::Moved),
         );
         node.advance(Duration::ZERO);
 

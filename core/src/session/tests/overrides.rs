@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::auth::{AccessKey, AdminRole, Pattern};
+use crate::history::Cause;
 use crate::limits;
 use crate::meta::overrides::{self, EndReason, Override};
 use crate::meta::{MetaCommand, MetaState};
@@ -169,7 +170,7 @@ fn only_an_explicit_deregistration_ends_an_override_at_once() {
                 Some(ClientRequest::Deregister(info())),
                 &[EndReason::Deregistered],
             ),
-            (Some(ClientRequest::Withdraw(info())), &[]),
+            (Some(ClientRequest::Withdraw(info(), Cause::Moved)), &[]),
             (None, &[]),
         ] {
             let (mut node, client) = with_two_instances(cores);

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::node::{TestSessionNode, ZONE};
 use crate::auth::ANONYMOUS;
 use crate::gateway::tests::{caller, guard, key};
 use crate::gateway::{Guard, KeyChange, Revocation};
+use crate::history::{Cause, Change};
 use crate::model::names::{ConnectId, RegisterId, RegistrationOwner};
 use crate::session::{ClosedBy, Event};
 
@@ -116,4 +118,15 @@ fn restored_publishers_end_with_their_permission() {
     change(&mut node, &[], [guard(&[]), narrowed]);
 
     assert_eq!(services.map(|it| node.stored(&it).len()), [1, 0]);
+}
+
+#[test]
+fn a_revoked_publisher_has_that_cause_in_the_history() {
+    let mut node = TestSessionNode::with_history(Duration::ZERO);
+    let client = node.open(0);
+    publish(&mut node, client, "s");
+
+    change(&mut node, &[client], [keys(&["*"]), keys(&["t"])]);
+
+    assert_eq!(node.take_changes()[1], (Change::Removed, Cause::Revoked));
 }

@@ -3,6 +3,7 @@
 //! The `/v1` API, which serves the keys that own instances, shares the JSON that is defined here.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use rollcall_core::gateway::{Caller, Protocol, RefusalKind};
 use rollcall_core::meta::MetaState;
@@ -130,7 +131,7 @@ pub(in crate::admin) fn list_overrides(
 
 /// `POST /api/instances/override` and `/api/instances/lift`, with `?service=&group=&instanceId=&address=`.
 pub(in crate::admin) async fn change(
-    node: &dyn AdminNode,
+    node: &Rc<dyn AdminNode>,
     call: &ApiCall,
     action: OverrideAction,
 ) -> Result<HttpResponse, ApiError> {
@@ -151,7 +152,8 @@ pub(in crate::admin) async fn change(
         is_operator: true,
         ..Caller::anonymous(call.request.peer, Protocol::Admin)
     };
-    let mut response = match overrides::change(node, &operator, &service, &address, &change).await {
+    let changed = overrides::change(node, &operator, &call.caller, &service, &address, &change);
+    let mut response = match changed.await {
         Ok(_) => reply::success(),
         Err(refusal) if refusal.kind == RefusalKind::NotFound => {
             reply::refused(&format!("{address} of {service}: {refusal}"))

@@ -12,7 +12,7 @@ use super::session_nodes::{self, ClientServices};
 use super::{data, nacos, nodes, services, session, voter_list};
 use crate::admin::node::AdminNode;
 use crate::admin::peer_query::{AdminPeerQuery, OperatorQuery};
-use crate::admin::{catalog, overrides, survey};
+use crate::admin::{catalog, history, overrides, survey};
 
 /// How long to wait for another node's answer.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,6 +31,7 @@ pub(crate) async fn answer(node: Rc<dyn AdminNode>, query: AdminPeerQuery) -> Op
         }
         AdminPeerQuery::Balance(query) => return nacos::moves::answer(&*node, query).await,
         AdminPeerQuery::Catalog(query) => return catalog::answer_peer(&*node, query).await,
+        AdminPeerQuery::History(query) => return history::answer(&*node, query).await,
         AdminPeerQuery::Services(of) => {
             let names = services::local_names(&*node, &of).await.ok()?;
             let json = to_vec(&names).ok()?;

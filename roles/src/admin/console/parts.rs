@@ -23,15 +23,6 @@ pub(in crate::admin) fn service_link(id: &DataInfoId) -> String {
     link("/console/service", &[("id", &id.to_string())])
 }
 
-/// The list of changes since the page was opened, which the script fills in.
-pub(in crate::admin) fn change_log() -> Markup {
-    html! { section #diary hidden {
-        h2 { "Changes since you opened this page" }
-        p.none { "No changes yet." }
-        ol.events role="log" {}
-    } }
-}
-
 /// A service name with its last segment emphasized, and line breaks allowed after each dot.
 pub(in crate::admin) fn name(data_id: &str) -> Markup {
     let package = data_id.split(':').next().unwrap_or_default();

@@ -1,11 +1,11 @@
-//! The page of one service, with its instances, publishers and subscribers. The script logs those that
-//! appear or disappear while the page is open.
+//! The page of one service, with its instances, history, publishers and subscribers.
 
 use maud::{Markup, html};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 
-use super::{PageContext, figures, instances, link, parts, services};
+use super::{PageContext, figures, instances, link, parts, services, timeline};
+use crate::admin::history::utc;
 use crate::admin::params::data_info_id;
 use crate::admin::peer_query::Survey;
 use crate::admin::reply::ApiError;
@@ -27,7 +27,7 @@ pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, 
         whole.consumers.extend(detail.consumers);
     }
     whole.consumers.truncate(limits::CONSOLE_REGISTRATIONS_MAX);
-    let is_all = results.unresponsive.is_empty();
+    let history = timeline::recent(context, &id).await;
     let instances = instances::section(context, &id).await;
     Ok(html! {
         p.path { a href="/console/services" { "Services" } " /" }
@@ -43,10 +43,10 @@ pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, 
                 @if let Some(holders) = holder_names(context, &id) { span { "stored on " (holders) } }
             }
             (instances)
-            (registrants(context, &PUBLISHERS, &whole.listed, whole.publishers, is_all))
-            (registrants(context, &SUBSCRIBERS, &whole.consumers, whole.subscribers, is_all))
+            (history)
+            (registrants(context, &PUBLISHERS, &whole.listed, whole.publishers, None))
+            (registrants(context, &SUBSCRIBERS, &whole.consumers, whole.subscribers, Some(whole.version)))
         }))
-        (parts::change_log())
     })
 }
 
@@ -66,8 +66,6 @@ struct RegistrantTable {
     title: &'static str,
     columns: [&'static str; 2],
     cells: fn(&Registrant) -> [Markup; 2],
-    /// The name of a row in the change log.
-    name: fn(&Registrant) -> String,
 }
 
 const PUBLISHERS: RegistrantTable = RegistrantTable {
@@ -83,7 +81,6 @@ const PUBLISHERS: RegistrantTable = RegistrantTable {
             html! { (registrant.app.as_deref().unwrap_or_default()) },
         ]
     },
-    name: |registrant| registrant.says.first().cloned().unwrap_or_default(),
 };
 
 const SUBSCRIBERS: RegistrantTable = RegistrantTable {
@@ -100,7 +97,6 @@ const SUBSCRIBERS: RegistrantTable = RegistrantTable {
             html! { (scope_name) },
         ]
     },
-    name: Registrant::display_name,
 };
 
 impl Registrant {
@@ -110,38 +106,55 @@ impl Registrant {
     }
 }
 
+/// With the `version` of the list, the table also shows what each row has acknowledged.
 fn registrants(
     context: &PageContext<'_>,
     side: &RegistrantTable,
     visible: &[Registrant],
     count: u64,
-    is_all: bool,
+    version: Option<i64>,
 ) -> Markup {
-    let is_whole = is_all && count == visible.len() as u64;
-    html! { section data-whole=[is_whole.then_some(side.title)] {
+    html! { section {
         h2 { (side.title) " " span.soft { (figures::count(count)) } }
         @if visible.is_empty() { p.none { "None." } } @else {
-            div.wide { table data-diary=(side.title) {
+            div.wide { table {
                 thead { tr {
                     @for column in side.columns { th scope="col" { (column) } }
                     th scope="col" { "Zone" } th scope="col" { "Connection" } th scope="col" { "Registered" }
+                    @if version.is_some() { th scope="col" { "Acknowledged" } }
                 } }
-                tbody { @for registrant in visible { (row(context, side, registrant)) } }
+                tbody { @for registrant in visible { (row(context, side, registrant, version)) } }
             } }
         }
         @if count > visible.len() as u64 { p.soft { "Showing the first " (visible.len()) "." } }
     } }
 }
 
-fn row(context: &PageContext<'_>, side: &RegistrantTable, registrant: &Registrant) -> Markup {
+fn row(
+    context: &PageContext<'_>,
+    side: &RegistrantTable,
+    registrant: &Registrant,
+    version: Option<i64>,
+) -> Markup {
     let address = registrant.address.to_string();
     let since_ms = u64::try_from(registrant.since_ms).unwrap_or_default();
     let [first, second] = (side.cells)(registrant);
-    html! { tr data-key={ (address) " " (registrant.says.join(" ")) } data-name=((side.name)(registrant)) {
+    html! { tr {
         th scope="row" { (first) }
         td { (second) }
         td { (registrant.zone.as_deref().unwrap_or_default()) }
         td { a href=(link("/console/connections", &[("address", &address)])) { (address) } }
         td.soft { (figures::ago(context.now_ms, since_ms)) }
+        @if let Some(version) = version { td.acknowledged { (acknowledgement(context, registrant, version)) } }
     } }
+}
+
+fn acknowledgement(context: &PageContext<'_>, subscriber: &Registrant, current: i64) -> Markup {
+    let Some((version, at_ms)) = subscriber.acknowledged else {
+        return html! { span.soft { "nothing yet" } };
+    };
+    html! {
+        (version) " " span.soft title=(utc(at_ms)) { (figures::ago(context.now_ms, at_ms)) }
+        @if version < current { " " span.badge.lacking { "behind" } }
+    }
 }

@@ -78,6 +78,7 @@ pub(super) static PAGES: &[Route] = &[
         console_path::CONFIG_DELETE,
         AdminChange::Config(ConfigAction::DeleteFromForm),
     ),
+    page("/console/history", ConsolePage::History),
     page("/console/connections", ConsolePage::Connections),
     page("/console/operators", ConsolePage::Operators),
     open("/console/sign-in", ConsolePage::SignIn),

@@ -15,6 +15,8 @@ pub(super) static ROUTES: &[Route] = &[
     search("/api/services", Listing::Services),
     search("/api/registrations", Listing::Registrations),
     search("/api/clients", Listing::Clients),
+    get("/api/history", Produces::Json, Endpoint::History),
+    get("/api/subscribers", Produces::Json, Endpoint::Subscribers),
     vital(
         "/readyz/replicated",
         Produces::Anything,

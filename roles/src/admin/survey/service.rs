@@ -38,6 +38,9 @@ pub(in crate::admin) struct Registrant {
     /// The published strings, or the subscription's scope.
     pub(in crate::admin) says: Vec<String>,
     pub(in crate::admin) unsaid: usize,
+    /// The version that a subscriber has acknowledged, and when. Older releases omit it.
+    #[serde(default)]
+    pub(in crate::admin) acknowledged: Option<(i64, u64)>,
 }
 
 impl Registrant {
@@ -57,6 +60,7 @@ impl Registrant {
             since_ms: row.registered_ms,
             says: values,
             unsaid: omitted,
+            acknowledged: None,
         }
     }
 }
@@ -92,9 +96,10 @@ pub(in crate::admin) async fn local_service(
         detail.subscribers += 1;
         if detail.consumers.len() < limits::CONSOLE_REGISTRATIONS_MAX {
             let scope = vec![row.scope.as_str().to_owned()];
-            detail
-                .consumers
-                .push(Registrant::new(row.registration, scope));
+            detail.consumers.push(Registrant {
+                acknowledged: row.acknowledged.map(|it| (it.version.wire(), it.at_ms)),
+                ..Registrant::new(row.registration, scope)
+            });
         }
         Ok(())
     })

@@ -65,6 +65,17 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         examples: &["rollcall top --http 10.0.0.1:9615"],
     },
     HelpTopic {
+        path: "rollcall history",
+        details: "Prints the changes of the whole cluster, oldest first, with times in UTC. It needs the admin role `read`.\n\
+                  For one service, a key that may subscribe to it is enough. To see which version each subscriber has\n\
+                  acknowledged, use `rollcall show`.",
+        examples: &[
+            "rollcall history com.example.Echo --since 2h",
+            "rollcall history --address 10.0.0.7",
+            "rollcall history --app shop --json",
+        ],
+    },
+    HelpTopic {
         path: "rollcall instance",
         details: "These commands work for instances of every protocol. Each change is an override, which all consumers obey. It\n\
                   survives re-registration and restarts. It ends when it is lifted, when the provider deregisters, or 60 seconds\n\

@@ -24,6 +24,7 @@ use crate::admin::{
     self, AdminPeerQuery, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase, Pending,
     ProposalError, ProposalOutcome, QueryError,
 };
+use crate::data::history::HistoryStore;
 use crate::meta::raft::RecoveryPoint;
 use crate::node::core_client::{timed_out, total_affected};
 use crate::runtime::client_move::ClientMove;
@@ -223,6 +224,7 @@ pub(crate) fn initial_facts(
     bolt: SocketAddr,
     nacos: Option<SocketAddr>,
     cluster: Option<Arc<LinkEndpoint>>,
+    history: Option<HistoryStore>,
 ) -> NodeFacts {
     NodeFacts {
         cores,
@@ -263,5 +265,6 @@ pub(crate) fn initial_facts(
         trust: config.tls.trust().map(Arc::new),
         configs: admin::ConfigFacts::default(),
         tls_expires_ms: None,
+        history,
     }
 }

@@ -41,13 +41,17 @@ impl Control {
                     address,
                     change,
                 } = &*request;
+                let node: Rc<dyn admin::AdminNode> = self;
                 let changed =
-                    admin::overrides::change_for_client(&*self, caller, service, address, change);
+                    admin::overrides::change_for_client(&node, caller, service, address, change);
                 ControlResponse::Override(changed.await)
             }
             ControlRequest::Instances(service, address) => {
                 let instances = admin::overrides::instances_of(&*self, &service, address.as_ref());
                 ControlResponse::Instances(instances.await)
+            }
+            ControlRequest::History(filter) => {
+                ControlResponse::History(admin::history::json_for_client(&*self, *filter).await)
             }
             ControlRequest::Readiness => ControlResponse::Readiness(admin::readiness(&*self)),
         })

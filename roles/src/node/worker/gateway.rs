@@ -179,6 +179,7 @@ impl ClientHandler {
                 request_id: number,
                 is_delivered: is_accepted,
             }),
+            GatewayEvent::Cause(service, hint) => self.engine.enqueue(Event::Cause(service, hint)),
             GatewayEvent::Sent(number) => FrameService::<Bolt>::sent(self, connect_id, number),
             GatewayEvent::Writable => FrameService::<Bolt>::writable(self, connect_id),
             GatewayEvent::Closed(ended_by) => {

@@ -58,7 +58,15 @@ impl Worker {
     /// Installs a slot table and keeps links to the listed peers.
     pub(super) fn on_topology(&mut self, topology: &ClusterTopology) {
         let incarnation = Incarnation(topology.incarnation);
-        self.handler.engine.observer.labels = Arc::clone(&topology.labels);
+        let labels = &mut self.handler.engine.observer.labels;
+        if let Some(history) = self
+            .history
+            .as_ref()
+            .filter(|_| self.core.0 == 0 && *labels != topology.labels)
+        {
+            history.set_labels(Arc::clone(&topology.labels));
+        }
+        *labels = Arc::clone(&topology.labels);
         let engine = &mut self.handler.engine;
         engine.data_mut().set_session_grace(topology.grace);
         engine.install_table(incarnation, &topology.table);

@@ -26,6 +26,10 @@ impl Worker {
         if *query == Query::Stats {
             return QueryResult::Stats(Box::new(self.stats()));
         }
+        if *query == Query::Counts {
+            // A search of the history counts first, so that it finds the latest changes.
+            self.flush_history();
+        }
         let (frontends, handler) = (&mut self.frontends, &mut self.handler);
         if let Query::Busiest { name_filter } = query {
             let now = handler.engine.now().monotonic;
@@ -66,6 +70,9 @@ impl Worker {
         stats.nacos_refused = self.frontends.apis.gateway.refused();
         if let Some(dns) = &self.frontends.dns {
             dns.add_stats(&mut stats);
+        }
+        if let Some(history) = self.history.as_ref().filter(|_| self.core.0 == 0) {
+            stats.history_dropped = history.pool().dropped();
         }
         stats.cpu_ms = u64::try_from(Clock::thread_cpu_time().as_millis()).unwrap_or(u64::MAX);
         stats.center_services = self.frontends.federation.subscription_count() as u64;

@@ -8,8 +8,9 @@ use std::rc::Rc;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use rollcall_core::gateway::{ConnectionIdentity, GrantTable};
+use rollcall_core::history::CauseHint;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, Name, RegisterId};
+use rollcall_core::model::names::{ConnectId, DataInfoId, Name, RegisterId};
 use rollcall_core::query::ClientInfo;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ClientResponse;
@@ -54,6 +55,8 @@ pub(crate) enum GatewayEvent {
     Opened { peer: SocketAddr, local: SocketAddr },
     /// The client sent a request.
     Request { number: u32, request: ClientRequest },
+    /// The cause of the registration that follows.
+    Cause(DataInfoId, CauseHint),
     /// The client acknowledged a push.
     Acknowledged { number: u32, is_accepted: bool },
     /// A push was written to the socket.

@@ -15,6 +15,7 @@ use rollcall_core::gateway::leases::{
     PublishError,
 };
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind, check_name};
+use rollcall_core::history::Cause;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Machine};
 use rollcall_core::model::names::{CoreId, NodeCore, NodeId};
@@ -191,9 +192,10 @@ impl Gateway {
                 key,
                 holder,
                 text,
+                cause,
             } => {
                 // It is queued here, to stay in order with the lease's other effects.
-                let confirmation = self.publish_lease(&key, &holder, &text);
+                let confirmation = self.publish_lease(&key, &holder, &text, cause);
                 let gateway = Rc::clone(self);
                 rt::spawn(async move {
                     let result = match confirmation {
@@ -203,11 +205,7 @@ impl Gateway {
                     gateway.on_lease_event(LeaseEvent::Published(number, result));
                 });
             }
-            LeaseEffect::Remove {
-                key,
-                holder,
-                is_explicit,
-            } => self.remove_lease(&key, &holder, is_explicit),
+            LeaseEffect::Remove { key, holder, cause } => self.remove_lease(&key, &holder, cause),
             LeaseEffect::Close(client) => {
                 let connection = self.leases.connections.borrow_mut().remove(&client);
                 if let Some(connection) = connection {
@@ -231,25 +229,23 @@ impl Gateway {
         key: &LeaseKey,
         holder: &Caller,
         text: &str,
+        cause: Cause,
     ) -> Result<impl Future<Output = Result<(), PublishError>> + use<>, Refusal> {
         let grant = self.authorize(holder, Permission::Publish, key.service())?;
         let connection = self.lease_connection(key.client(), holder)?;
+        self.explain_publish(&connection, &grant, &key.register_id(), cause);
         let response = self.publish(&connection, &grant, &key.register_id(), text);
         Ok(async move { accepted(response).await.map_err(classify) })
     }
 
-    fn remove_lease(&self, key: &LeaseKey, holder: &Caller, is_explicit: bool) {
+    fn remove_lease(&self, key: &LeaseKey, holder: &Caller, cause: Cause) {
         let connection = self.leases.connections.borrow().get(key.client()).cloned();
         let grant = self.authorize(holder, Permission::Publish, key.service());
         // A registration that has lost its connection or its grant has ended already.
         let (Some(connection), Ok(grant)) = (connection, grant) else {
             return;
         };
-        if is_explicit {
-            drop(self.unpublish(&connection, &grant, &key.register_id()));
-        } else {
-            drop(self.expire(&connection, &grant, &key.register_id()));
-        }
+        drop(self.remove(&connection, &grant, &key.register_id(), cause));
     }
 
     /// The connection of a client. It has the address of the caller that needed it first.

@@ -8,6 +8,7 @@ use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{
     Grant, HeldRegistration, ListFormat, Refusal, RefusalKind, check_name,
 };
+use rollcall_core::history::{Cause, CauseHint};
 use rollcall_core::model::names::{DataInfoId, Name, RegisterId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
@@ -76,6 +77,23 @@ impl Gateway {
         }
     }
 
+    /// Gives the history the cause of the next publish of an instance, unless its client asks for it.
+    pub(super) fn explain_publish(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        grant: &Grant,
+        id: &RegisterId,
+        cause: Cause,
+    ) {
+        if cause != Cause::Registered {
+            let hint = CauseHint::for_update(grant.service(), &grant.scope(id), cause);
+            self.queue_event(
+                connection,
+                GatewayEvent::Cause(grant.service().clone(), hint),
+            );
+        }
+    }
+
     /// Removes an instance at its provider's request.
     pub(crate) fn unpublish(
         &self,
@@ -83,19 +101,19 @@ impl Gateway {
         grant: &Grant,
         id: &RegisterId,
     ) -> PendingResponse {
-        let held = connection.grants.borrow_mut().remove_publisher(grant, id);
-        held.map_or_else(|| done(id), |held| self.withdraw(connection, held, true))
+        self.remove(connection, grant, id, Cause::Deregistered)
     }
 
-    /// Removes an instance that timed out, moved to another node or was replaced.
-    pub(crate) fn expire(
+    /// Removes an instance. Only a deregistration ends its overrides.
+    pub(super) fn remove(
         &self,
         connection: &Rc<GatewayConnection>,
         grant: &Grant,
         id: &RegisterId,
+        cause: Cause,
     ) -> PendingResponse {
         let held = connection.grants.borrow_mut().remove_publisher(grant, id);
-        held.map_or_else(|| done(id), |held| self.withdraw(connection, held, false))
+        held.map_or_else(|| done(id), |held| self.withdraw(connection, held, cause))
     }
 
     /// Removes the connection's instances of the grant's service, under whichever key it published
@@ -107,7 +125,14 @@ impl Gateway {
         keep: impl Fn(&RegisterId) -> bool,
     ) -> Vec<PendingResponse> {
         let others = connection.grants.borrow_mut().remove_others(grant, keep);
-        let remove = |(held, has_moved): (_, bool)| self.withdraw(connection, held, !has_moved);
+        let remove = |(held, has_moved): (_, bool)| {
+            let cause = if has_moved {
+                Cause::Replaced
+            } else {
+                Cause::Deregistered
+            };
+            self.withdraw(connection, held, cause)
+        };
         others.into_iter().map(remove).collect()
     }
 
@@ -136,7 +161,10 @@ impl Gateway {
             .grants
             .borrow_mut()
             .remove_subscription(service, id);
-        held.map_or_else(|| done(id), |held| self.withdraw(connection, held, false))
+        held.map_or_else(
+            || done(id),
+            |held| self.withdraw(connection, held, Cause::Deregistered),
+        )
     }
 
     /// Checks and records a registration, and queues its request.
@@ -163,7 +191,7 @@ impl Gateway {
         let number = connection.next_number();
         let replaced = connection.grants.borrow_mut().insert(number, id, held);
         let response = self.submit(connection, number, request(info));
-        drop(replaced.map(|held| self.withdraw(connection, held, false)));
+        drop(replaced.map(|held| self.withdraw(connection, held, Cause::Replaced)));
         response
     }
 
@@ -172,13 +200,13 @@ impl Gateway {
         &self,
         connection: &Rc<GatewayConnection>,
         held: HeldRegistration,
-        is_asked_by_provider: bool,
+        cause: Cause,
     ) -> PendingResponse {
         let info = self.registration(connection, held.grant.service(), held.session_id);
         let request = match held.format {
             Some(format) => subscription(info, format, false),
-            None if is_asked_by_provider => ClientRequest::Deregister(info),
-            None => ClientRequest::Withdraw(info),
+            None if cause == Cause::Deregistered => ClientRequest::Deregister(info),
+            None => ClientRequest::Withdraw(info, cause),
         };
         self.submit(connection, connection.next_number(), request)
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use rollcall_core::gateway::{Guard, KeyChange};
+use rollcall_core::history::Cause;
 use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::ConnectId;
 use rollcall_io::net::{CloseReason, SocketEndedBy};
@@ -49,7 +50,7 @@ impl Gateway {
         };
         drop(grants);
         for held in revoked {
-            drop(self.withdraw(connection, held, false));
+            drop(self.withdraw(connection, held, Cause::Revoked));
         }
         if let Some(ended_by) = ended_by {
             connection.outbox.close(ended_by);

@@ -166,14 +166,12 @@ impl StoredInstances {
         let effects = self.listing.borrow_mut().take_effects();
         for effect in effects {
             match (effect, &connection) {
-                (ListingEffect::Publish(grant, id, text), Some(connection)) => {
+                (ListingEffect::Publish(grant, id, text, cause), Some(connection)) => {
+                    self.gateway.explain_publish(connection, &grant, &id, cause);
                     self.publish(connection, grant, id, text);
                 }
-                (ListingEffect::Unpublish(grant, id), Some(connection)) => {
-                    drop(self.gateway.unpublish(connection, &grant, &id));
-                }
-                (ListingEffect::Expire(grant, id), Some(connection)) => {
-                    drop(self.gateway.expire(connection, &grant, &id));
+                (ListingEffect::Remove(grant, id, cause), Some(connection)) => {
+                    drop(self.gateway.remove(connection, &grant, &id, cause));
                 }
                 (ListingEffect::Probe(probe), _) => rt::spawn(Rc::clone(self).probe(probe)),
                 (ListingEffect::Skipped(service, address, reason), _) => {

@@ -15,6 +15,7 @@ pub(super) enum V1Route {
     Service(String),
     Provider(String, String),
     Instances(String),
+    History(String),
     Override(String, InstanceAddress),
 }
 
@@ -37,6 +38,7 @@ impl V1Route {
             ["", "v1", "services"] | ["", "v1", "services", ""] => Self::Services,
             ["", "v1", "services", it] => Self::Service(service(it)?),
             ["", "v1", "instances", it] => Self::Instances(service(it)?),
+            ["", "v1", "history", it] => Self::History(service(it)?),
             ["", "v1", "services", it, provider] => {
                 Self::Provider(service(it)?, name("provider", provider)?)
             }
@@ -54,6 +56,7 @@ impl V1Route {
             Self::OpenApi | Self::Services => None,
             Self::Service(name)
             | Self::Instances(name)
+            | Self::History(name)
             | Self::Provider(name, _)
             | Self::Override(name, _) => Some(name),
         }
@@ -116,7 +119,7 @@ mod tests {
     fn the_openapi_description_matches_the_routes() {
         let described: serde_json::Value = serde_json::from_str(OPENAPI_JSON).expect("JSON");
         let paths = described["paths"].as_object().expect("paths");
-        assert_eq!(paths.len(), 5);
+        assert_eq!(paths.len(), 6);
         for (path, operations) in paths {
             let example = path.replace("{address}", "a:1").replace(['{', '}'], "");
             let allowed = allowed_methods(&example).expect("a route").to_lowercase();

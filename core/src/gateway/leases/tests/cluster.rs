@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::gateway::homes::HomeCandidate;
+use crate::history::Cause;
 use crate::model::names::{CoreId, Incarnation, NodeCore};
 
 use super::*;
@@ -17,7 +18,7 @@ pub(super) struct TestCluster {
     /// The registrations, with the node that has each.
     pub(super) published: BTreeMap<(Arc<LeaseKey>, NodeId), Arc<str>>,
     /// For each removed registration, whether the client asked for that.
-    pub(super) removals: Vec<bool>,
+    pub(super) removals: Vec<Cause>,
     pub(super) connections: BTreeSet<(NodeCore, LeaseClient)>,
     pub(super) publishes: usize,
     /// Messages to these nodes are lost.
@@ -160,11 +161,9 @@ impl TestCluster {
                         self.handle(at, LeaseEvent::Published(number, result));
                     }
                 }
-                LeaseEffect::Remove {
-                    key, is_explicit, ..
-                } => {
+                LeaseEffect::Remove { key, cause, .. } => {
                     assert!(self.published.remove(&(key, at.node)).is_some());
-                    self.removals.push(is_explicit);
+                    self.removals.push(cause);
                 }
                 LeaseEffect::Close(client) => assert!(self.connections.remove(&(at, client))),
             }

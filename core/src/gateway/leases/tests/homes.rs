@@ -1,6 +1,7 @@
 //! Tests of forwarding, handovers and copies among three nodes.
 
 use super::*;
+use crate::history::Cause;
 
 /// A cluster with one provider, and the provider's home.
 fn with_provider() -> (TestCluster, NodeId) {
@@ -106,7 +107,7 @@ fn a_lease_is_handed_over_only_after_its_home_has_confirmed_it() {
     cluster.wait(6_000);
 
     assert_ne!(cluster.holder(), stopping);
-    assert_eq!(cluster.removals, [false]);
+    assert_eq!(cluster.removals, [Cause::Moved]);
     assert_eq!(cluster.send(stopping.0, beat(ADDRESS, LIGHT)), RENEWED);
 }
 

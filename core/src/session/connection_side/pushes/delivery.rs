@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::limits;
 use crate::machine::{Instant, Now};
+use crate::query::Acknowledgement;
 use crate::session::connection_side::connections::ConnectionTable;
 use crate::session::connection_side::in_flight::{InFlightPush, PushTarget, UnacknowledgedIds};
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex};
@@ -39,7 +40,7 @@ impl PushScheduler {
             .record(nanos(now.monotonic.since(push.target.due_since)));
         if delivered {
             stats.pushes_acknowledged += 1;
-            self.complete(&push.target, request_id, true);
+            self.complete(&push.target, request_id, Some(now.wall_ms));
         } else {
             stats.pushes_refused += 1;
             self.fail(now.monotonic, &push.target, request_id);
@@ -92,7 +93,7 @@ impl PushScheduler {
     ) {
         let unacknowledged = &mut connections.get_mut(connection).unacknowledged;
         if let Some(push) = self.remove_push(unacknowledged, connection, request_id) {
-            self.complete(&push.target, request_id, false);
+            self.complete(&push.target, request_id, None);
         }
     }
 
@@ -112,12 +113,13 @@ impl PushScheduler {
     }
 
     /// Updates the group after a push was acknowledged or cancelled.
-    fn complete(&mut self, push: &PushTarget, request_id: u32, is_delivered: bool) {
+    fn complete(&mut self, push: &PushTarget, request_id: u32, delivered_ms: Option<u64>) {
         self.release_body(push.group);
-        let delivered = is_delivered.then_some(push.version);
+        let version = push.version;
+        let delivered = delivered_ms.map(|at_ms| Acknowledgement { version, at_ms });
         let group = &mut self.groups[push.group.position()];
         group.end_push(request_id, push.is_change, delivered);
-        if !is_delivered {
+        if delivered.is_none() {
             return;
         }
         group.failures = 0;

@@ -5,6 +5,7 @@ use smallvec::SmallVec;
 use crate::machine::Instant;
 use crate::model::names::{Name, RegisterId, Scope};
 use crate::model::version::DatumVersion;
+use crate::query::Acknowledgement;
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, PushIndex, TopicIndex};
 use crate::session::connection_side::intrusive_list::{IntrusiveList, ListEntry, ListLinks};
 
@@ -104,7 +105,7 @@ impl SubscriberGroup {
         &mut self,
         request_id: u32,
         is_change: bool,
-        delivered: Option<DatumVersion>,
+        delivered: Option<Acknowledgement>,
     ) {
         if is_change {
             self.change_in_flight = false;
@@ -126,7 +127,7 @@ mod tests {
 
     #[test]
     fn subscribers_and_groups_stay_small() {
-        assert_eq!(size_of::<SubscriberState>(), 72);
-        assert_eq!(size_of::<SubscriberGroup>(), 144);
+        assert_eq!(size_of::<SubscriberState>(), 80);
+        assert_eq!(size_of::<SubscriberGroup>(), 152);
     }
 }

@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use crate::model::memory;
 use crate::model::names::{Name, RegisterId};
 use crate::model::version::DatumVersion;
+use crate::query::Acknowledgement;
 
 /// A subscriber or configurator.
 #[derive(Clone, Debug)]
@@ -21,6 +22,8 @@ pub struct SubscriberState {
     pub app: Name,
     /// The highest acknowledged version plus one.
     delivered: Option<NonZeroU64>,
+    /// When the latest acknowledgement arrived, in Unix milliseconds.
+    delivered_ms: u64,
     /// The request id of the push in flight to this subscriber.
     pub(super) push_in_flight: Option<u32>,
 }
@@ -41,6 +44,7 @@ impl SubscriberState {
             registered_ms,
             app,
             delivered: None,
+            delivered_ms: 0,
             push_in_flight: None,
         }
     }
@@ -56,9 +60,16 @@ impl SubscriberState {
         Some(DatumVersion::new(self.delivered?.get() - 1))
     }
 
+    /// The highest acknowledged version, with its time.
+    pub(in crate::session) fn acknowledgement(&self) -> Option<Acknowledgement> {
+        let (version, at_ms) = (self.delivered()?, self.delivered_ms);
+        Some(Acknowledgement { version, at_ms })
+    }
+
     /// Records that the client has at least this version.
-    pub(super) fn record_delivered(&mut self, version: DatumVersion) {
-        let above = NonZeroU64::MIN.saturating_add(version.number());
+    pub(super) fn record_delivered(&mut self, acknowledged: Acknowledgement) {
+        let above = NonZeroU64::MIN.saturating_add(acknowledged.version.number());
+        self.delivered_ms = acknowledged.at_ms;
         self.delivered = self.delivered.max(Some(above));
     }
 

@@ -2,6 +2,7 @@
 //! side.
 
 use crate::cluster::exchange::{ToData, Token};
+use crate::history::CauseHint;
 use crate::model::names::{CoreId, DataInfoId, RegisterId};
 use crate::session::core_message::{CountChange, RequestOrigin, ServiceRefusal};
 use crate::session::refusal::RefusalReason;
@@ -64,6 +65,8 @@ pub(in crate::session) enum RegistrationAction {
         outcome: Result<CountChange, Box<ServiceRefusal>>,
     },
     ToOwner(ToData),
+    /// The cause of the removal that follows.
+    Cause(DataInfoId, CauseHint),
     /// A response is delayed. Its credit returns early, so that it blocks no other client.
     ReturnCredit {
         core: CoreId,

@@ -1,6 +1,7 @@
 //! Removes the publishers that a change of the access keys no longer allows.
 
 use crate::gateway::Revocation;
+use crate::history::Cause;
 use crate::model::names::CoreId;
 use crate::session::core_message::ToSocket;
 
@@ -27,7 +28,7 @@ impl SessionRegistrations {
             let publishers: Vec<_> = ended.cloned().collect();
             for (id, service) in publishers.iter().cloned() {
                 self.ledger.unindex_claim(connect_id, &service, &id);
-                self.remove_claim(connect_id, service, id, false, actions);
+                self.remove_claim(connect_id, service, id, Cause::Revoked.into(), actions);
             }
             if !publishers.is_empty() {
                 messages.push(ToSocket::PublishersRevoked {
