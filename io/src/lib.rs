@@ -40,6 +40,7 @@ pub mod net;
 mod peer_socket;
 pub mod probe;
 pub mod process_group;
+pub mod program_pages;
 pub mod raft_runtime;
 mod runtime;
 pub mod signal;
