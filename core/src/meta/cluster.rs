@@ -76,7 +76,8 @@ pub struct NodeRecord {
     pub zone: Name,
     /// The node's relative share of the slots: its number of data cores.
     pub weight: u16,
-    /// The Rollcall version that the node runs.
+    /// The Rollcall version that the node runs, with its failure domain if that is set. Read them
+    /// with [`Self::release`] and [`Self::failure_domain`].
     pub version: Name,
     /// Whether this incarnation has the previous one's data, restored from the journal or retained
     /// in memory.
@@ -84,7 +85,31 @@ pub struct NodeRecord {
     pub has_previous_data: bool,
 }
 
+/// Separates the failure domain from the version. The record cannot gain a field while it is shared
+/// with earlier releases, and they only display the version.
+const DOMAIN_MARK: &str = "+domain=";
+
 impl NodeRecord {
+    /// Returns the value of `version` for a node with this failure domain, which may be empty.
+    pub fn version_with_domain(release: &str, failure_domain: &str) -> Name {
+        match failure_domain {
+            "" => release.into(),
+            _ => format!("{release}{DOMAIN_MARK}{failure_domain}").into(),
+        }
+    }
+
+    /// The Rollcall version that the node runs.
+    pub fn release(&self) -> &str {
+        let parts = self.version.split_once(DOMAIN_MARK);
+        parts.map_or(&self.version, |(release, _)| release)
+    }
+
+    /// The group of nodes that may fail together with this one: its zone, unless another is set.
+    pub fn failure_domain(&self) -> &str {
+        let parts = self.version.split_once(DOMAIN_MARK);
+        parts.map_or(&self.zone, |(_, domain)| domain)
+    }
+
     /// How messages refer to the node: `n3 (10.0.0.3:9614)`.
     pub fn label(&self) -> String {
         format!("{} ({})", self.name, self.advertised.links)
@@ -229,9 +254,9 @@ impl ClusterState {
         self.nodes.values()
     }
 
-    /// Returns the zones of the nodes.
+    /// Returns the zones across which the copies of a slot are spread.
     pub fn zones(&self) -> NodeZones {
-        NodeZones::new(self.nodes().map(|node| (node.id, &*node.zone)))
+        NodeZones::new(self.nodes().map(|node| (node.id, node.failure_domain())))
     }
 
     /// Returns the node with this id.

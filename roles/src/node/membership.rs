@@ -60,6 +60,7 @@ pub(crate) struct ClusterSetup {
     runs_meta: bool,
     listeners: Vec<TcpListener>,
     zone: String,
+    failure_domain: String,
     weight: u16,
     settings: ConfiguredSettings,
     /// How long other nodes must have too few clients before this node sheds some.
@@ -144,6 +145,7 @@ impl ClusterSetup {
             runs_meta,
             listeners,
             zone: config.node.zone.clone(),
+            failure_domain: config.node.failure_domain.clone(),
             weight: cores,
             settings: configured_settings(config),
             balance_after: config.session.balance_after,
@@ -216,7 +218,10 @@ impl ClusterSetup {
             advertised: identity.advertised,
             zone: self.zone.into(),
             weight: self.weight,
-            version: env!("CARGO_PKG_VERSION").into(),
+            version: NodeRecord::version_with_domain(
+                env!("CARGO_PKG_VERSION"),
+                &self.failure_domain,
+            ),
             has_previous_data: self.recovered.is_complete,
         };
         PeerListener::open(&self.local, self.listeners)?;

@@ -25,9 +25,10 @@ pub(in crate::data) struct ClusterMemory {
     budget: Arc<MemoryBudget>,
     charge: MemoryCharge,
     table: Arc<SlotTable>,
-    /// The number of this core's slots, and of those that the node owns.
+    /// The number of this core's slots, of those that the node owns, and of those that it stores.
     local_slots: usize,
     owned_slots: usize,
+    stored_slots: usize,
     /// The stored bytes that the session has already reserved for the same records.
     shared_bytes: usize,
     /// The memory of the session's lists.
@@ -61,6 +62,7 @@ impl ClusterMemory {
             table: Arc::clone(table),
             local_slots: rows().count(),
             owned_slots: owned.count(),
+            stored_slots: rows().filter(|(_, row)| is_stored(row, identity)).count(),
             shared_bytes: 0,
             watched_bytes: 0,
             reports_at: None,
@@ -75,6 +77,8 @@ impl ClusterMemory {
         for slot in changed.filter(|&slot| identity.core_of(slot) == identity.me.core) {
             self.owned_slots += usize::from(table.row(slot).owner == identity.me.node);
             self.owned_slots -= usize::from(previous.row(slot).owner == identity.me.node);
+            self.stored_slots += usize::from(is_stored(table.row(slot), identity));
+            self.stored_slots -= usize::from(is_stored(previous.row(slot), identity));
         }
         let is_up = |node, incarnation| {
             table
@@ -87,14 +91,15 @@ impl ClusterMemory {
 
     /// Charges the memory of the shard and of the session.
     ///
-    /// Both use one record for a publisher of a service that this node owns. The share of such
-    /// records is estimated from the slots.
+    /// Both use one record for an own client's publisher in a stored list, and for a watched
+    /// publisher in an owned list. The share of such records is estimated from the slots.
     pub(in crate::data) fn update(&mut self, stored_bytes: usize, session: SessionMemory) {
-        let owned = |bytes: usize| bytes * self.owned_slots / self.local_slots.max(1);
+        let part = |bytes: usize, slots: usize| bytes * slots / self.local_slots.max(1);
         let viewed = session.viewed.record_bytes();
-        self.shared_bytes = owned(session.record_bytes);
-        self.watched_bytes =
-            viewed - owned(viewed) + session.viewed.list_entry_bytes() + session.body_bytes;
+        self.shared_bytes = part(session.record_bytes, self.stored_slots);
+        self.watched_bytes = viewed - part(viewed, self.owned_slots)
+            + session.viewed.list_entry_bytes()
+            + session.body_bytes;
         self.set_stored(stored_bytes);
     }
 
@@ -191,6 +196,10 @@ impl ClusterMemory {
             (node, Box::new(message))
         }));
     }
+}
+
+fn is_stored(row: &SlotRow, identity: ShardIdentity) -> bool {
+    row.holders().any(|node| node == identity.me.node)
 }
 
 fn local_rows(

@@ -290,6 +290,9 @@ impl SessionRegistrations {
         {
             self.on_merged(last, refused, actions);
         }
+        if matches!(refused, Some(Denial::NoRoom(_))) && self.ask_again(token, actions) {
+            return;
+        }
         let Some(change) = self.changes.take(token) else {
             return;
         };

@@ -306,7 +306,8 @@ fn entry(line: &NodeLine<'_>, counts: Option<&CoreCounts>, cluster: &ClusterFact
         "clientsAt": member.advertised.clients,
         "zone": member.zone,
         "weight": member.weight,
-        "version": member.version,
+        "failureDomain": member.failure_domain(),
+        "version": member.release(),
         "slots": held,
         "counts": counts.copied().map(counts_json),
     })

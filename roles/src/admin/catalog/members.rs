@@ -130,7 +130,7 @@ async fn of_cluster(
                 .or(is_self.then_some(local.port())),
             state: state(is_ready),
             zone: Some(record.zone.to_string()),
-            version: Some(record.version.to_string()),
+            version: Some(record.release().to_owned()),
             is_self,
         });
     }

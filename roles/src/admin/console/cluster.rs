@@ -71,7 +71,7 @@ fn row(
         td.number data-label="subscribers" { (count(|it| it.subscribers)) }
         td.number data-label="slots" { (figures::count(owned as u64)) }
         td.number data-label="replicas" { (figures::count(replicated as u64)) }
-        td.soft { (member.version) }
+        td.soft { (member.release()) }
     } }
 }
 

@@ -21,6 +21,9 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) {
         for token in self.changes.tokens_of(is_selected) {
+            if let Some(change) = self.changes.find(token) {
+                change.is_repeated = true;
+            }
             if let Some(message) = self.rebuild_message(token) {
                 actions.push(RegistrationAction::ToOwner(message));
             }
@@ -66,9 +69,33 @@ impl SessionRegistrations {
             });
         } else if !is_degraded && is_due {
             (change.timeouts, change.is_retry) = (0, false);
+            change.is_repeated = true;
             actions.extend(message.map(RegistrationAction::ToOwner));
         }
         self.changes.retry_at(now + limits::RESEND_AFTER, token);
+    }
+
+    /// Sends a repeated registration under a new token instead of rolling it back, and returns
+    /// whether it did. The owner had no room for one copy, but may have listed a later one.
+    #[cold]
+    pub(super) fn ask_again(
+        &mut self,
+        token: Token,
+        actions: &mut Vec<RegistrationAction>,
+    ) -> bool {
+        let is_in_doubt = self.changes.find(token).is_some_and(|it| {
+            it.is_repeated && it.pending.is_some() && matches!(it.change, ChangeKind::Put(_))
+        });
+        let is_active = is_in_doubt && self.rebuild_message(token).is_some();
+        let Some(change) = is_active.then(|| self.changes.take(token)).flatten() else {
+            return false;
+        };
+        let (id, retry) = (&change.data_info_id, self.changes.next_token());
+        self.ledger.record_sent(id, &change.register_id, retry);
+        self.changes
+            .insert(retry, id, change.register_id, change.change, change.pending);
+        actions.extend(self.rebuild_message(retry).map(RegistrationAction::ToOwner));
+        true
     }
 
     /// Gives a registration and its unconfirmed predecessors the result of the change that replaced

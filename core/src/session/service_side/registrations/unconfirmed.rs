@@ -32,6 +32,8 @@ pub(super) struct UnconfirmedChange {
     pub(super) timeouts: u32,
     /// The owner had no room for the change, so it is sent at its next timeout.
     pub(super) is_retry: bool,
+    /// The change was sent more than once, or may be part of a resync.
+    pub(super) is_repeated: bool,
 }
 
 /// The content of a change.
@@ -99,6 +101,7 @@ impl UnconfirmedChanges {
             pending,
             timeouts: 0,
             is_retry: false,
+            is_repeated: false,
         });
         self.sent.push(token);
     }

@@ -1,0 +1,123 @@
+//! Where a cluster keeps its lists: across zones, and within the memory budget of each node.
+
+use std::cell::{Cell, RefCell};
+
+use rollcall_tests::cluster_checks::{self, services, wait_until_settled};
+use rollcall_tests::hessian::Value;
+use rollcall_tests::{Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http};
+
+const LIMIT: u64 = 1 << 20;
+const HELD: &str = "rollcall_published_bytes{of=\"held\"}";
+const REFUSAL: &str = "would exceed the memory limit of 1048576 bytes";
+
+fn start(options: Vec<Options>) -> Vec<Rollcall> {
+    let nodes: Vec<_> = std::thread::scope(|scope| {
+        let start = |options| scope.spawn(move || Rollcall::with(options));
+        let starting: Vec<_> = options.into_iter().map(start).collect();
+        let started = starting.into_iter().map(|node| node.join());
+        started.map(|node| node.expect("it starts")).collect()
+    });
+    wait_until_settled(&nodes);
+    nodes
+}
+
+/// Whether the owner and the first replica of a service are in different zones.
+fn is_spread(node: &Rollcall, service: &str) -> bool {
+    let id = format!("{service}%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT_GROUP");
+    let path = format!("/api/servers/slot?dataInfoId={id}");
+    let slot = http::get(node.addresses.session, &path).json();
+    let is_east = |name: &serde_json::Value| name == "n0" || name == "n1";
+    is_east(&slot["owner"]["name"]) != is_east(&slot["copies"][0]["name"])
+}
+
+#[test]
+fn every_list_has_its_first_replica_in_another_zone_and_survives_the_loss_of_one() {
+    let cluster = Cluster::new().set("cluster.copies", 2);
+    let mut nodes = start(vec![
+        cluster.options(0).set("node.failure_domain", "east"),
+        cluster.options(1).set("node.zone", "EAST"),
+        cluster.options(2).set("node.zone", "west"),
+        cluster
+            .non_meta_options("n3")
+            .set("node.failure_domain", "west"),
+    ]);
+    eventually("each list is in both zones", || {
+        services().iter().all(|it| is_spread(&nodes[0], it))
+    });
+    let status = http::get(nodes[0].addresses.session, "/api/cluster").json();
+    let mut members = status["nodes"].as_array().into_iter().flatten();
+    let first = members.find(|it| it["name"] == "n0").expect("a member");
+    assert_eq!(first["failureDomain"], "east");
+    assert_eq!(first["zone"], "DEFAULT_ZONE");
+    assert!(!first["version"].to_string().contains("east"), "{first}");
+    let _publisher = cluster_checks::publisher(&nodes[0], "one");
+
+    nodes[2..].iter_mut().for_each(Rollcall::kill);
+
+    let mut subscribers = cluster_checks::subscribers(&nodes[..2]);
+    cluster_checks::assert_all_receive(&mut subscribers, &["one"]);
+}
+
+/// Sends a registration, and returns whether it is refused for lack of memory.
+fn is_refused(client: &mut RawClient, message: &Value) -> bool {
+    let result = client.register(message);
+    let is_clear = result
+        .message
+        .iter()
+        .any(|it| it.to_string().contains(REFUSAL));
+    assert!(result.success || is_clear && !result.refused, "{result:?}");
+    !result.success
+}
+
+#[test]
+fn a_full_replica_stops_new_publishers_on_every_protocol_until_it_has_room() {
+    let cluster = Cluster::new();
+    let options = |index| cluster.options(index).with_nacos();
+    let small = options(2).set("session.published_bytes_max", LIMIT);
+    let nodes = start(vec![options(0), options(1), small]);
+    let (node, full) = (&nodes[0], &nodes[2]);
+    let (client, last_id) = (RefCell::new(node.client()), Cell::new(0));
+    let next_id = || last_id.replace(last_id.get() + 1) + 1;
+    let publish = |service: &str, id: &str, version, bytes: usize| {
+        let text = [Text::from("x".repeat(bytes).as_str())];
+        let registration = Registration::new(service, id).version(version);
+        let message = registration.publish((bytes > 0).then_some(&text[..]));
+        !is_refused(&mut client.borrow_mut(), &message)
+    };
+    let provide = |method, port: u32| {
+        let path = format!("/v1/services/shop/10.0.0.1:{port}?ttl=3600");
+        http::request(node.addresses.session, method, &path, None)
+    };
+    assert_eq!(provide("PUT", 9_999).status, 200);
+    assert!(publish("shop", "old", 1, 100));
+    let mut watcher = full.client();
+    watcher.register_ok(&Registration::new("large", "s").subscribe("global"));
+
+    // It fits once, but not again as an encoded list.
+    assert!(publish("large", "large", 1, 700_000));
+
+    eventually("the gauge is over the limit", || full.metric(HELD) > LIMIT);
+    eventually("Bolt is refused", || {
+        !publish("shop", &next_id().to_string(), 1, 10)
+    });
+    assert!(node.metric("rollcall_registrations_refused_total{bound=\"bytes\"}") > 0);
+    eventually("/v1 is refused", || {
+        provide("PUT", next_id()).body.contains(REFUSAL)
+    });
+    eventually("Nacos is refused", || {
+        let port = next_id();
+        let path = format!("/nacos/v1/ns/instance?serviceName=shop&ip=10.0.0.2&port={port}");
+        let reply = http::request(node.nacos(), "POST", &path, None);
+        reply.body.contains(REFUSAL)
+    });
+    let subscription = Registration::new("other", "s2").subscribe("global");
+    assert!(is_refused(&mut watcher, &subscription));
+    assert_eq!(provide("PUT", 9_999).status, 200, "a renewal");
+    assert!(publish("shop", "old", 2, 110), "a change");
+
+    assert!(publish("large", "large", 2, 0), "a removal");
+    eventually("the gauge falls", || full.metric(HELD) < LIMIT / 2);
+    eventually("Bolt is accepted", || {
+        publish("shop", &next_id().to_string(), 1, 10)
+    });
+}
