@@ -39,7 +39,7 @@ use rollcall_io::executor::{self, RunningCore};
 use rollcall_io::links::{LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, PeerListener};
 use rollcall_io::tls::LinkTls;
 
-use crate::config::Config;
+use crate::config::{Config, NodeConfig};
 use crate::meta::dialer::MetaDialer;
 use crate::meta::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
 use crate::node::cores::Recovered;
@@ -59,8 +59,7 @@ pub(crate) struct ClusterSetup {
     raft_options: RaftOptions,
     runs_meta: bool,
     listeners: Vec<TcpListener>,
-    zone: String,
-    failure_domain: String,
+    node: NodeConfig,
     weight: u16,
     settings: ConfiguredSettings,
     /// How long other nodes must have too few clients before this node sheds some.
@@ -144,8 +143,7 @@ impl ClusterSetup {
             local,
             runs_meta,
             listeners,
-            zone: config.node.zone.clone(),
-            failure_domain: config.node.failure_domain.clone(),
+            node: config.node.clone(),
             weight: cores,
             settings: configured_settings(config),
             balance_after: config.session.balance_after,
@@ -216,11 +214,11 @@ impl ClusterSetup {
             name: identity.name.into(),
             roles: identity.roles,
             advertised: identity.advertised,
-            zone: self.zone.into(),
+            zone: self.node.zone.into(),
             weight: self.weight,
             version: NodeRecord::version_with_domain(
                 env!("CARGO_PKG_VERSION"),
-                &self.failure_domain,
+                &self.node.failure_domain,
             ),
             has_previous_data: self.recovered.is_complete,
         };
