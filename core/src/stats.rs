@@ -152,7 +152,7 @@ stats! {
         Gauge "said_awaiting_copies" { said_awaiting_copies }
         /// Slots of which this node is a replica, and whose snapshot it has not received yet.
         Gauge "replicas_loading" { replicas_loading }
-        /// Memory for client registrations in bytes: the amount in use (held) and the limit.
+        /// The memory budget in bytes: the amount in use (held) and the limit. The first core reports the limit and, in a cluster, all lists.
         Gauge "published_bytes" by "of" {
             published_bytes = "held",
             published_bytes_max = "limit",

@@ -44,6 +44,7 @@ mod nacos_tools;
 mod openness;
 mod operating;
 mod overrides;
+mod placement;
 mod plain;
 mod pushes;
 mod recorded;

@@ -15,6 +15,7 @@ mod followers;
 mod invariants;
 mod journals;
 mod links;
+mod memory;
 mod meta;
 mod network;
 mod nodes;
@@ -32,6 +33,7 @@ mod serving;
 mod slow_links;
 mod sockets;
 mod workers;
+mod zones;
 
 use std::time::Duration;
 
@@ -72,6 +74,8 @@ pub(crate) fn run_with(
     while ticks > 0 {
         ticks -= u32::from(!world.outage.is_underway());
         world.act();
+        world.fill_budgets();
+        world.lose_a_zone();
         world.tick(if world.outage.is_active() {
             TICK * 2
         } else {
@@ -79,6 +83,7 @@ pub(crate) fn run_with(
         })?;
     }
     world.calm_down();
+    world.free_budgets();
     let calm_since = world.now.monotonic;
     while world.now.monotonic < calm_since + CALM {
         let is_settled = world.now.monotonic > calm_since + SETTLING && world.is_everyone_ready();

@@ -27,6 +27,8 @@ pub struct NodeConfig {
     pub data_center: String,
     /// The zone of this node, and of registrations that name no zone.
     pub zone: String,
+    /// The group of nodes that may fail together with this one. If it is empty, that is the zone.
+    pub failure_domain: String,
     /// The address at which clients reach this node, if it differs from the address of their discovery request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<Advertise>,
@@ -51,6 +53,7 @@ impl NodeConfig {
             transport: settings.parsed("node", "transport", TransportSetting::Auto, "must be auto, ring or plain"),
             data_center: name(settings, "data_center", DEFAULT_DATA_CENTER),
             zone: name(settings, "zone", DEFAULT_ZONE),
+            failure_domain: failure_domain(settings),
             advertise: settings.parsed_if_set(
                 "node",
                 "advertise",
@@ -208,6 +211,27 @@ impl FromStr for NonEmptyPath {
             Ok(Self(text.into()))
         }
     }
+}
+
+/// A name, or nothing.
+struct DomainName(String);
+
+impl FromStr for DomainName {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        match text.len() {
+            0 => Ok(Self(String::new())),
+            1..=255 => text.parse().map(|WireName(name)| Self(name)),
+            _ => Err(()),
+        }
+    }
+}
+
+fn failure_domain(settings: &mut RawSettings) -> String {
+    let must = "must be a name of at most 255 bytes without whitespace";
+    let name = settings.parsed_if_set::<DomainName>("node", "failure_domain", must);
+    name.map(|name| name.0).unwrap_or_default()
 }
 
 fn name(settings: &mut RawSettings, key: &'static str, default: &str) -> String {

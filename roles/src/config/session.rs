@@ -45,7 +45,7 @@ pub struct SessionConfig {
     /// session node left the cluster.
     #[serde(rename = "grace_ms", serialize_with = "as_millis")]
     pub grace: Duration,
-    /// The memory limit for publishers and subscribers; 0 derives it from the available memory.
+    /// The memory budget for registrations and lists; 0 derives it from the available memory.
     pub published_bytes_max: u64,
     /// The minimum time between two pushes of one service.
     #[serde(rename = "push_floor_ms", serialize_with = "as_millis")]

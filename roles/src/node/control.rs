@@ -215,6 +215,7 @@ impl Control {
         if self.phase.get() == NodePhase::Serving {
             tracing::info!(target: "rollcall::node", "ready");
             systemd::ready("serving");
+            rollcall_io::program_pages::release();
         }
     }
 

@@ -2,6 +2,7 @@
 //! returns with what it had written. In others, disks fill up, freeze, tear writes and lose power.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::data::Data;
@@ -13,6 +14,7 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::CoreId;
 use rollcall_core::model::version::DatumVersion;
+use rollcall_core::support::budget::MemoryBudget;
 
 use super::meta::SLOTS;
 use super::nodes::ClusterWorld;
@@ -73,6 +75,7 @@ impl ClusterWorld {
         core: CoreId,
         cores: u16,
         saved: &mut SavedJournals,
+        memory: &Arc<MemoryBudget>,
     ) -> (Data, JournalDisk) {
         let is_resharded = saved.shards.len() != usize::from(cores);
         let (disk, mut former) = if is_resharded {
@@ -95,6 +98,7 @@ impl ClusterWorld {
             floor,
             Journal::new(incarnation, former, floor),
         );
+        let data = data.with_limits(usize::MAX, Arc::clone(memory));
         let mut data = data.with_protection(limits::LIST_PROTECTION_PERIOD);
         // As with and without a Nacos port.
         if node.is_multiple_of(2) {

@@ -12,10 +12,12 @@ use rollcall_core::engine::{Engine, EngineOptions};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::{ClusterId, NodeRecord};
 use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
-use rollcall_core::session::{self, Session};
+use rollcall_core::session::{self, Session, SessionOptions};
+use rollcall_core::support::budget::MemoryBudget;
 
 use super::control::SimControl;
 use super::journals::SavedJournals;
+use super::memory::SimMemory;
 use super::nodes::{ClusterWorld, node_index};
 use super::omissions::{OmittedRule, OmittingObserver};
 use super::workers::SimWorker;
@@ -27,6 +29,7 @@ pub(super) const CORES: [CoreId; 3] = [CoreId(0), CoreId(1), CoreId(2)];
 pub(super) struct SimProcess {
     pub(super) control: SimControl,
     pub(super) workers: Vec<SimWorker>,
+    pub(super) memory: SimMemory,
     pub(super) number: u64,
     pub(super) cluster: ClusterId,
     /// The last slot table sent to the cores, and the incarnation it was sent under.
@@ -134,7 +137,7 @@ impl ClusterWorld {
                 links: format!("10.0.1.{}:9614", node + 1).into(),
                 clients: None,
             },
-            zone: "zone".into(),
+            zone: format!("zone-{}", self.zone_of(node)).into(),
             weight: cores,
             version: "1".into(),
             has_previous_data: saved.is_some()
@@ -142,7 +145,9 @@ impl ClusterWorld {
         };
         let mut saved = saved.unwrap_or_default();
         let restored_publishers = saved.publisher_count();
-        let workers = (0..cores).map(|core| self.start_worker(&me, CoreId(core), &mut saved));
+        let memory = SimMemory::new(&self.scenario);
+        let workers =
+            (0..cores).map(|core| self.start_worker(&me, CoreId(core), &mut saved, &memory.budget));
         let workers: Vec<_> = workers.collect();
         let mut journals = workers.iter().map(|it| it.engine.data().journal());
         me.has_previous_data &= journals.all(|journal| journal.survives_restart());
@@ -151,6 +156,7 @@ impl ClusterWorld {
             number: me.incarnation,
             control: self.start_control(me, restored_publishers),
             workers,
+            memory,
             cluster: self.meta.cluster,
             installed: None,
             frozen: Range::default(),
@@ -167,6 +173,7 @@ impl ClusterWorld {
         node: &NodeRecord,
         core: CoreId,
         saved: &mut SavedJournals,
+        memory: &Arc<MemoryBudget>,
     ) -> SimWorker {
         let index = node_index(node.id);
         let (cores, seed) = (node.weight, self.hash_seed);
@@ -174,10 +181,14 @@ impl ClusterWorld {
             node: node.id,
             core,
         };
-        let (data, disk) = self.recover(index, core, cores, saved);
-        let session = Session::new(
+        let (data, disk) = self.recover(index, core, cores, saved, memory);
+        let session = Session::with_options(
             session::SessionIdentity::new(me, node.incarnation, cores),
             seed,
+            SessionOptions {
+                memory: Arc::clone(memory),
+                ..SessionOptions::default()
+            },
         );
         let observer = OmittingObserver {
             omitted: self.omitted,

@@ -79,6 +79,10 @@ pub(crate) struct Scenario {
     /// Whether half of the clients use the Rust client.
     pub(crate) has_rust_clients: bool,
     pub(crate) outage: Option<OutageKind>,
+    /// The nodes are spread over this many zones.
+    pub(crate) zones: usize,
+    /// Whether the nodes have a small memory budget, which is full now and then.
+    pub(crate) has_small_budget: bool,
 }
 
 impl Scenario {
@@ -97,7 +101,10 @@ impl Scenario {
             OutageKind::FullRaftDisk | OutageKind::FrozenRaftDisk => meta_nodes >= 3,
             _ => nodes > 1 && !has_remote_center,
         };
+        let mut placement = Random::new(seed.rotate_left(16) ^ 0x20e5);
         Self {
+            zones: [1, 1, 2, 3][placement.index(4)],
+            has_small_budget: placement.chance(200) && !has_remote_center,
             nodes,
             meta_nodes,
             copies: 2 + (seed % 2) as u8,

@@ -263,6 +263,7 @@ impl ClusterWorld {
             answer.encode(reply_to, &mut bytes);
             remote.arrived.push(bytes);
         }
+        self.leave_if_refused(is_here, answer);
         let mut clients = self.clients.iter();
         let Some(client) = clients.position(|it| it.connection.is_some_and(is_here)) else {
             return;
