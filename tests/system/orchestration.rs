@@ -1,5 +1,6 @@
 //! The Helm chart and the Compose file. No orchestrator runs here: the tests render each with its
 //! own tool, and start the image as the result says, each container in a network namespace.
+#![allow(clippy::unwrap_used, reason = "a failure is a failed test")]
 
 mod chart;
 mod compose;

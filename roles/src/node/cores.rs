@@ -261,8 +261,7 @@ async fn prepare_core(
         plan.settings.clone(),
     );
     let net = net.map_err(|error| listener_failed("Bolt", assignment, &error))?;
-    let links = plan.local.as_ref();
-    let links = links.map(|local| {
+    let links = plan.local.as_ref().map(|local| {
         let charge = plan.setup.session_options.memory.charge();
         CoreLinks::new(Arc::clone(local), assignment.wake_handle.clone(), charge)
     });

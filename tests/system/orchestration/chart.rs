@@ -9,11 +9,11 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::TUNING;
 
 /// The Kubernetes objects of a release.
-pub struct Release(Vec<Value>);
+pub(super) struct Release(Vec<Value>);
 
 impl Release {
     /// Lints the chart with these values, and renders it as the release `prod` in `registry`.
-    pub fn render(values: &Value) -> Self {
+    pub(super) fn render(values: &Value) -> Self {
         let linted = helm(&["lint", "--strict"], values);
         assert!(linted.status.success(), "{linted:?}");
         let rendered = helm(&["template", "prod"], values);
@@ -23,18 +23,18 @@ impl Release {
     }
 
     /// The object of this kind and name, if there is one.
-    pub fn find(&self, kind: &str, name: &str) -> Option<&Value> {
+    pub(super) fn find(&self, kind: &str, name: &str) -> Option<&Value> {
         let mut objects = self.0.iter();
         objects.find(|it| it["kind"] == kind && it["metadata"]["name"] == name)
     }
 
     /// The object of this kind that is named after the release.
-    pub fn get(&self, kind: &str) -> &Value {
+    pub(super) fn get(&self, kind: &str) -> &Value {
         self.find(kind, "prod-rollcall").expect(kind)
     }
 
     /// The template of the pods.
-    pub fn pod(&self) -> &Value {
+    pub(super) fn pod(&self) -> &Value {
         &self.get("StatefulSet")["spec"]["template"]
     }
 }
@@ -65,12 +65,12 @@ fn to_json(yaml: &Yaml) -> Value {
 }
 
 /// The items of a list. A missing list is empty.
-pub fn items(list: &Value) -> &[Value] {
+pub(super) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// The item of a list that has this name.
-pub fn named<'a>(list: &'a Value, name: &Value) -> &'a Value {
+pub(super) fn named<'a>(list: &'a Value, name: &Value) -> &'a Value {
     let item = items(list).iter().find(|it| it["name"] == *name);
     item.unwrap_or_else(|| panic!("no {name} in {list}"))
 }

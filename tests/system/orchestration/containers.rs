@@ -13,7 +13,7 @@ use tempfile::TempDir;
 const FLAGS: &str = "--read-only-tmpfs=false --ulimit nofile=16384:16384 --ulimit nproc=4096:4096";
 
 /// A container engine with a network and a name service.
-pub struct Containers {
+pub(super) struct Containers {
     // Dropping it removes the containers, which must precede their network.
     image: Image,
     network: Network,
@@ -25,7 +25,7 @@ pub struct Containers {
 
 impl Containers {
     /// Builds the image, and a network with an address for each of `starts` starts.
-    pub fn new(starts: u8) -> Self {
+    pub(super) fn new(starts: u8) -> Self {
         cpu::claim();
         let folder = tempfile::tempdir().unwrap();
         for file in ["hosts", "resolv.conf"] {
@@ -41,12 +41,12 @@ impl Containers {
     }
 
     /// A folder for volumes.
-    pub fn folder(&self) -> &Path {
+    pub(super) fn folder(&self) -> &Path {
         self.folder.path()
     }
 
     /// Starts a container. Its DNS name resolves only after it has started.
-    pub fn start(&mut self, name: &str, dns_name: &str, flags: &[String], args: &[String]) {
+    pub(super) fn start(&mut self, name: &str, dns_name: &str, flags: &[String], args: &[String]) {
         let host = self.network.hosts[self.starts].clone();
         self.starts += 1;
         let folder = self.folder().display();
@@ -65,7 +65,7 @@ impl Containers {
     }
 
     /// Sends SIGTERM, and asserts that the container exits with success before it would be killed.
-    pub fn stop(&mut self, name: &str) {
+    pub(super) fn stop(&mut self, name: &str) {
         let seconds = WAIT_TIMEOUT.as_secs();
         self.image.podman(&format!("stop --time {seconds} {name}"));
         let inspect = format!("inspect --format {{{{.State.ExitCode}}}} {name}");
@@ -74,24 +74,24 @@ impl Containers {
     }
 
     /// Removes a container, and kills it if it runs.
-    pub fn remove(&mut self, name: &str) {
+    pub(super) fn remove(&mut self, name: &str) {
         self.image.podman(&format!("rm --force --time 0 {name}"));
         self.running.remove(name);
         self.write_hosts();
     }
 
     /// Runs a command in a container, with the container's environment.
-    pub fn exec(&self, name: &str, command: &str) -> Result<String, String> {
+    pub(super) fn exec(&self, name: &str, command: &str) -> Result<String, String> {
         self.image.try_podman(&format!("exec {name} {command}"))
     }
 
     /// A port of a running container.
-    pub fn address(&self, name: &str, port: u16) -> SocketAddr {
+    pub(super) fn address(&self, name: &str, port: u16) -> SocketAddr {
         (self.running[name].1, port).into()
     }
 
     /// A port at every address that a container has had or will have.
-    pub fn all_addresses(&self, port: u16) -> Vec<SocketAddr> {
+    pub(super) fn all_addresses(&self, port: u16) -> Vec<SocketAddr> {
         let hosts = self.network.hosts.iter();
         hosts.map(|host| (host.ip, port).into()).collect()
     }

@@ -23,7 +23,7 @@ struct Progress {
 }
 
 /// A running load. Every list that a subscriber receives is checked.
-pub struct Load {
+pub(super) struct Load {
     progress: Arc<Progress>,
     subscribers: Vec<JoinHandle<usize>>,
     violations: mpsc::Receiver<String>,
@@ -31,7 +31,7 @@ pub struct Load {
 
 impl Load {
     /// Starts the clients. Client `n` tries the addresses in turn, beginning with the `n`th.
-    pub fn start(addresses: &[SocketAddr]) -> Self {
+    pub(super) fn start(addresses: &[SocketAddr]) -> Self {
         let (ledger, progress) = (Ledger::new(SERVICES, CLIENTS), Arc::default());
         let from = |first: usize| [&addresses[first..], &addresses[..first]].concat();
         for number in 0..CLIENTS {
@@ -63,7 +63,7 @@ impl Load {
     }
 
     /// Waits until every subscriber has the final values, and asserts that no list was wrong.
-    pub fn finish(self) {
+    pub(super) fn finish(self) {
         self.progress.is_ending.store(true, Ordering::SeqCst);
         for subscriber in self.subscribers {
             let lists = subscriber.join().expect("the final values arrive");

@@ -13,12 +13,12 @@ use super::chart::{Release, items, named};
 use super::containers::Containers;
 
 /// The name of the pod with this ordinal.
-pub fn pod_name(ordinal: usize) -> String {
+pub(super) fn pod_name(ordinal: usize) -> String {
     format!("prod-rollcall-{ordinal}")
 }
 
 /// The name that the headless Service gives to a pod.
-pub fn dns_name(release: &Release, pod: &str) -> String {
+pub(super) fn dns_name(release: &Release, pod: &str) -> String {
     let set = release.get("StatefulSet");
     let service = text(&set["spec"]["serviceName"]);
     let namespace = text(&set["metadata"]["namespace"]);
@@ -26,7 +26,12 @@ pub fn dns_name(release: &Release, pod: &str) -> String {
 }
 
 /// Starts a pod on a Kubernetes node of this zone, or on one without a zone.
-pub fn start_pod(containers: &mut Containers, release: &Release, pod: &str, zone: Option<&str>) {
+pub(super) fn start_pod(
+    containers: &mut Containers,
+    release: &Release,
+    pod: &str,
+    zone: Option<&str>,
+) {
     let spec = &release.pod()["spec"];
     let container = &spec["containers"][0];
     let mut flags = security_flags(&spec["securityContext"], &container["securityContext"]);
@@ -48,7 +53,7 @@ pub fn start_pod(containers: &mut Containers, release: &Release, pod: &str, zone
 }
 
 /// Runs a probe once, such as `readinessProbe`.
-pub fn probe(containers: &Containers, release: &Release, pod: &str, kind: &str) -> bool {
+pub(super) fn probe(containers: &Containers, release: &Release, pod: &str, kind: &str) -> bool {
     let container = &release.pod()["spec"]["containers"][0];
     let request = &container[kind]["httpGet"];
     let port = &named(&container["ports"], &request["port"])["containerPort"];
@@ -60,7 +65,7 @@ pub fn probe(containers: &Containers, release: &Release, pod: &str, kind: &str) 
 }
 
 /// A value in the data of a Secret.
-pub fn decode_secret(value: &Value) -> String {
+pub(super) fn decode_secret(value: &Value) -> String {
     String::from_utf8(BASE64_STANDARD.decode(text(value)).unwrap()).unwrap()
 }
 

@@ -94,16 +94,6 @@ impl Gateway {
         }
     }
 
-    /// Removes an instance at its provider's request.
-    pub(crate) fn unpublish(
-        &self,
-        connection: &Rc<GatewayConnection>,
-        grant: &Grant,
-        id: &RegisterId,
-    ) -> PendingResponse {
-        self.remove(connection, grant, id, Cause::Deregistered)
-    }
-
     /// Removes an instance. Only a deregistration ends its overrides.
     pub(super) fn remove(
         &self,
