@@ -250,7 +250,7 @@ impl ClusterWorld {
                 .lists
                 .on_sent(&message, is_merging, link.queue.is_empty());
             let (bytes, decoded) = link.write(&message);
-            let duration = path.map_or(Duration::ZERO, |it| it.duration_of(bytes));
+            let duration = path.map_or(Duration::ZERO, |it| it.duration_of(now, bytes));
             link.free_at = now + duration;
             if let Err(what) = outdated {
                 self.report(what);

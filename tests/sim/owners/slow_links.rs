@@ -36,8 +36,10 @@ impl SlowPath {
         (self.from, self.to) == (from, to)
     }
 
-    pub(super) fn duration_of(&self, bytes: u64) -> Duration {
-        Duration::from_micros(bytes * 1_000_000 / self.bytes_per_second)
+    /// How long a message takes to write. It is done when the bandwidth returns.
+    pub(super) fn duration_of(&self, now: Instant, bytes: u64) -> Duration {
+        let duration = Duration::from_micros(bytes * 1_000_000 / self.bytes_per_second);
+        duration.min(self.until.since(now))
     }
 }
 
