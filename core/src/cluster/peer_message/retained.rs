@@ -51,8 +51,6 @@ struct Retained {
     /// The last token that was marked at this index. It stays after the release.
     token: Token,
     put: Option<(DataInfoId, Arc<Publisher>)>,
-    /// Whether the request was already here at the last call of [`RetainedPuts::expire`].
-    is_old: bool,
 }
 
 impl RetainedPuts {
@@ -81,7 +79,6 @@ impl RetainedPuts {
         *entry = Some(Retained {
             token,
             put: Some((service.clone(), Arc::clone(publisher))),
-            is_old: false,
         });
         Token(token.0 | RETAINED)
     }
@@ -97,10 +94,10 @@ impl RetainedPuts {
         token.unmarked()
     }
 
-    /// Releases the requests that have had no response since the previous call.
-    pub(crate) fn expire(&mut self) {
+    /// Releases the requests that were settled without their own response, such as by a resend.
+    pub(crate) fn release_settled(&mut self, is_unconfirmed: impl Fn(Token) -> bool) {
         for entry in self.0.iter_mut().flatten() {
-            if std::mem::replace(&mut entry.is_old, true) {
+            if !is_unconfirmed(entry.token) {
                 entry.put = None;
             }
         }
@@ -189,12 +186,12 @@ mod tests {
     }
 
     #[test]
-    fn retention_is_bounded_in_time_and_count() {
+    fn retention_is_bounded_by_the_unconfirmed_changes_and_a_count() {
         let mut puts = RetainedPuts::default();
         let marked = puts.retain(TOKEN, &service(1), &publisher(1, 20));
-        puts.expire();
+        puts.release_settled(|token| token == TOKEN);
         assert!(expanded(&puts, marked).is_some());
-        puts.expire();
+        puts.release_settled(|_| false);
         assert!(expanded(&puts, marked).is_none());
 
         let beyond = Token(limits::RETAINED_PUTS_MAX as u64);
