@@ -344,7 +344,8 @@ impl SessionClusterHandler<'_> {
         if self.cluster.digests_due <= self.now {
             self.cluster.digests_due = self.now + limits::DIGEST_INTERVAL;
             self.send_digests();
-            self.cluster.retained.expire();
+            let is_unconfirmed = |token| self.registrations.is_unconfirmed(token);
+            self.cluster.retained.release_settled(is_unconfirmed);
         }
         self.cluster.removed.expire(self.now);
         self.cluster.departed.expire(self.now);

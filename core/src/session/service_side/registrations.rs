@@ -497,6 +497,10 @@ impl SessionRegistrations {
         count
     }
 
+    pub(super) fn is_unconfirmed(&self, token: Token) -> bool {
+        self.changes.contains(token)
+    }
+
     /// Moves all claims to a new incarnation of this session.
     pub(super) fn set_incarnation(&mut self, incarnation: u64) {
         let is_unconfirmed = |token| self.changes.contains(token);
