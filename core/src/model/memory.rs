@@ -14,7 +14,7 @@ pub(crate) const SESSION_ENTRY_BYTES: usize = 76;
 /// A tombstone's entries in a table that is two-thirds full and in the expiry queue.
 pub(crate) const REMOVAL_BYTES: usize = 160;
 /// A subscriber, its group, and the group's entries per service and per connection.
-pub(crate) const SUBSCRIBER_BYTES: usize = 176;
+pub(crate) const SUBSCRIBER_BYTES: usize = 184;
 /// A service and its name, at the owner and at the session.
 pub(crate) const SERVICE_BYTES: usize = 450;
 /// The additional memory for a service on each core that has subscribers to it.

@@ -130,6 +130,18 @@ fn a_full_session_node_refuses_new_services_and_serves_those_it_watches() {
 }
 
 #[test]
+fn a_full_node_drops_a_list_soon_after_its_last_subscriber_has_left() {
+    let (mut cluster, _) = limited(A);
+    let (publisher, subscriber) = (cluster.open(B), cluster.subscribe(A));
+    assert_eq!(publish(&mut cluster, publisher, "large", LIMIT), None);
+
+    cluster.close(subscriber, ClosedBy::Client);
+    cluster.advance(limits::IDLE_INTEREST_TTL_WHEN_FULL);
+
+    assert_eq!(held(&mut cluster, A), 0);
+}
+
+#[test]
 fn what_an_isolated_node_has_acknowledged_reaches_a_full_owner() {
     let (mut cluster, mut charge) = limited(B);
     let subscriber = cluster.subscribe(C);
