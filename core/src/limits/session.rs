@@ -103,6 +103,8 @@ pub const RESEND_DEFERRALS_MAX: u32 = 16;
 /// How long a service without subscribers stays watched, so that a reconnecting client finds its
 /// list cached.
 pub const IDLE_INTEREST_TTL: Duration = Duration::from_secs(60);
+/// The same while the node's memory budget is full.
+pub const IDLE_INTEREST_TTL_WHEN_FULL: Duration = Duration::from_millis(500);
 /// Maximum number of such idle services per core. The one idle for longest is dropped first.
 pub const IDLE_INTERESTS_MAX: usize = 16 << 10;
 /// Interval at which a session sends digests of its publishers to their owners.

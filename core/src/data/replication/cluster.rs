@@ -80,12 +80,12 @@ pub(in crate::data) struct ShardCluster {
     unrecovered: Option<Slot>,
 }
 
-/// This node's roles in one slot.
+/// This node's roles in one slot. Every slot has this entry, so the large parts are boxed.
 #[derive(Debug, Default)]
 pub(super) struct SlotRoles {
-    pub(super) owned: Option<Ownership>,
+    pub(super) owned: Option<Box<Ownership>>,
     pub(super) replica: Option<ReplicaProgress>,
-    pub(super) handover: Option<SlotHandover>,
+    pub(super) handover: Option<Box<SlotHandover>>,
 }
 
 /// An ownership that ended in a planned move. The next owner gets the rest of its stream.
@@ -163,7 +163,7 @@ impl ShardCluster {
 
     /// The number of messages to sessions that wait for a replica.
     pub(in crate::data) fn unreplicated_count(&self) -> usize {
-        let owned = self.roles.iter().filter_map(|it| it.owned.as_ref());
+        let owned = self.roles.iter().filter_map(|it| it.owned.as_deref());
         owned.map(Ownership::unreplicated_count).sum()
     }
 
@@ -215,11 +215,11 @@ impl ShardCluster {
     }
 
     pub(super) fn owned(&self, slot: Slot) -> Option<&Ownership> {
-        self.roles(slot).owned.as_ref()
+        self.roles(slot).owned.as_deref()
     }
 
     pub(super) fn owned_mut(&mut self, slot: Slot) -> Option<&mut Ownership> {
-        self.roles_mut(slot).owned.as_mut()
+        self.roles_mut(slot).owned.as_deref_mut()
     }
 
     /// The reports about a slot whose takeover is in progress, if this node may lack updates.

@@ -110,7 +110,7 @@ impl<'a> TakeoverHandler<'a> {
                 let versions = ids.filter_map(|id| datums.get(&id).map(|it| (id, it.version())));
                 owned.inherited = versions.collect();
             }
-            owned
+            Box::new(owned)
         });
         owned.previous_replicas.apply_row(row);
         let mut queued = VecDeque::new();
@@ -187,11 +187,13 @@ impl<'a> TakeoverHandler<'a> {
         if is_handover {
             roles.replica = Some(ReplicaProgress::new(me, owned.epoch, Some(owned.point())));
         }
-        roles.handover = is_handover.then(|| SlotHandover {
-            epoch: owned.epoch,
-            next_owner,
-            position: owned.position(),
-            streams: owned.streams,
+        roles.handover = is_handover.then(|| {
+            Box::new(SlotHandover {
+                epoch: owned.epoch,
+                next_owner,
+                position: owned.position(),
+                streams: owned.streams,
+            })
         });
         self.state.outbox.discard_slot(slot, &self.cluster.table);
         for data_info_id in self.state.datums.ids_in_slot(slot) {

@@ -27,6 +27,7 @@ use crate::model::names::{CoreId, DataInfoId};
 use crate::model::publisher::{Publisher, Publishers};
 use crate::model::version::DatumVersion;
 use crate::stats::Stats;
+use crate::support::budget::MemoryBudget;
 use crate::support::tables::{Seed, SeededMap};
 
 use super::service_index::ServiceIndex;
@@ -66,6 +67,7 @@ pub(super) struct Interests {
     unanswered: VecDeque<(Instant, DataInfoId)>,
     /// The services without subscribers, by the time at which the interest is cancelled.
     idle: BTreeSet<(Instant, DataInfoId)>,
+    memory: Arc<MemoryBudget>,
     cache: BodyCache,
     /// The cores whose channel is full, and the topics that they missed. They get the latest bodies
     /// when it has room.
@@ -87,6 +89,7 @@ impl Interests {
             changed: VecDeque::new(),
             unanswered: VecDeque::new(),
             idle: BTreeSet::new(),
+            memory: Arc::clone(&options.memory),
             cache: BodyCache::new(options.body_cache_bytes_max),
             congested: BTreeMap::new(),
             push_interval_min: options.push_interval_min,
@@ -408,7 +411,7 @@ impl Interests {
             return Some(Instant::default());
         }
         let unanswered = self.unanswered.front().map(|&(at, _)| at);
-        let idle = self.idle.first().map(|&(at, _)| at);
+        let idle = self.idle.first().map(|&(at, _)| self.idle_deadline(at));
         let postponed = self.postponed.first().map(|&(at, _)| at);
         let held = self.held.first().map(|&(at, _)| at);
         [unanswered, idle, postponed, held]
@@ -633,6 +636,15 @@ impl Interests {
         }
     }
 
+    /// When an idle service is dropped. A full node needs the memory sooner.
+    fn idle_deadline(&self, expires_at: Instant) -> Instant {
+        if self.memory.is_full() {
+            expires_at - limits::IDLE_INTEREST_TTL + limits::IDLE_INTEREST_TTL_WHEN_FULL
+        } else {
+            expires_at
+        }
+    }
+
     fn drop_idle(
         &mut self,
         now: Instant,
@@ -640,7 +652,7 @@ impl Interests {
         actions: &mut Vec<InterestAction>,
     ) {
         while let Some((at, _)) = self.idle.first()
-            && (*at <= now || self.idle.len() > limits::IDLE_INTERESTS_MAX)
+            && (self.idle_deadline(*at) <= now || self.idle.len() > limits::IDLE_INTERESTS_MAX)
             && let Some((_, data_info_id)) = self.idle.pop_first()
         {
             // A last known list cannot be requested again, and the owner must learn the version of
