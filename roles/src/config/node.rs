@@ -41,12 +41,18 @@ pub struct NodeConfig {
     /// The roles of this node. A standalone node runs all three.
     #[serde(serialize_with = "as_text")]
     pub roles: Roles,
+    /// Whether the node gives up the meta role unless `[cluster] meta` lists it.
+    #[serde(skip)]
+    pub has_auto_roles: bool,
     /// The directory for the journal and metadata.
     pub data_dir: PathBuf,
 }
 
 impl NodeConfig {
     pub(super) fn read(settings: &mut RawSettings) -> Self {
+        let must = "must be a list of session, data and meta, or auto";
+        let RolesSetting(roles) =
+            settings.parsed("node", "roles", RolesSetting(Some(Roles::ALL)), must);
         let node = Self {
             cores: settings.parsed("node", "cores", Cores::All, "must be \"all\" or a number from 1 to 256"),
             runtime: settings.parsed("node", "runtime", RuntimeSetting::Auto, "must be auto, io_uring or epoll"),
@@ -63,7 +69,8 @@ impl NodeConfig {
             name: settings
                 .parsed_if_set::<WireName>("node", "name", "must be a name of 1 to 1024 bytes without whitespace")
                 .map(|name| name.0),
-            roles: settings.parsed("node", "roles", Roles::ALL, "must be a list of session, data and meta"),
+            roles: roles.unwrap_or(Roles::ALL),
+            has_auto_roles: roles.is_none(),
             data_dir: settings.parsed::<NonEmptyPath>("node", "data_dir", NonEmptyPath("rollcall.data".into()), "must be a path").0,
         };
         if node.runtime == RuntimeSetting::Epoll && node.transport == TransportSetting::Ring {
@@ -82,6 +89,20 @@ impl NodeConfig {
             host.nodename().to_string_lossy().into_owned()
         };
         self.name.clone().unwrap_or_else(host)
+    }
+}
+
+/// A list of roles, or `None` for `auto`.
+struct RolesSetting(Option<Roles>);
+
+impl FromStr for RolesSetting {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        match text {
+            "auto" => Ok(Self(None)),
+            _ => text.parse().map(|roles| Self(Some(roles))).map_err(drop),
+        }
     }
 }
 

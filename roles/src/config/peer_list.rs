@@ -32,6 +32,11 @@ impl Config {
         if is_wildcard && self.cluster.advertise.is_none() && self.node.roles.meta {
             self.cluster.advertise = self.own_entry(settings);
         }
+        let cluster = &self.cluster;
+        let has_address = !is_wildcard || cluster.advertise.is_some();
+        if self.node.has_auto_roles && cluster.is_enabled() && has_address {
+            self.node.roles.meta = cluster.meta.iter().any(|it| cluster.is_this_node(it));
+        }
     }
 
     /// The entry with this node's name, or else the one with an address of this host. The name

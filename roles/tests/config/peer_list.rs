@@ -36,6 +36,23 @@ fn a_node_finds_its_entry_by_name_before_any_name_resolves() {
 }
 
 #[test]
+fn with_automatic_roles_only_a_listed_node_is_a_meta_node() {
+    for (name, roles) in [
+        ("rollcall-1", "session,data,meta"),
+        ("rollcall-3", "session,data"),
+    ] {
+        let host = format!("{name}.peers.invalid");
+        let more = [
+            ("ROLLCALL__NODE__ROLES", "auto"),
+            ("ROLLCALL__CLUSTER__ADVERTISE", &host),
+        ];
+        let config = in_image(name, PEERS, &more).expect("valid");
+
+        assert_eq!(config.node.roles.to_string(), roles);
+    }
+}
+
+#[test]
 fn a_node_with_another_name_finds_its_entry_by_address() {
     let config = in_image("3f2a", "192.0.2.1,127.0.0.1,192.0.2.3", &[]).expect("valid");
     let absent = in_image("192", "192.0.2.1,198.51.100.1", &[]).expect_err("not in the list");
