@@ -9,6 +9,7 @@ use rollcall_core::cluster::link::{HEADER_BYTES, Roles};
 use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder};
 use rollcall_core::cluster::slots::assigner::TargetAssignment;
 use rollcall_core::cluster::slots::{NodeState, SessionNode, SlotTable, SlotTableNode};
+use rollcall_core::limits;
 use rollcall_core::model::names::{Incarnation, NodeId};
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 
@@ -59,8 +60,8 @@ impl BenchCluster {
         for core in &mut cluster.cores {
             core.engine.install_table(INCARNATION, &table);
         }
-        // Snapshots are paced.
-        for _ in 0..1_000 {
+        // The owners wait for sessions that have nothing to resync, and snapshots are paced.
+        for _ in 0..2 * limits::RESYNC_TIMEOUT.as_millis() {
             cluster.elapsed_ms += 1;
             cluster.run();
         }
@@ -102,6 +103,14 @@ impl BenchCluster {
                 self.run();
             }
         }
+    }
+
+    fn has_three_copies(&self, number: usize, version: i64) -> bool {
+        self.cores.iter().all(|core| {
+            let datum = core.engine.data().datum(&service(number / GROUP));
+            let publisher = datum.and_then(|it| it.find(&register_id(3, number)));
+            publisher.is_some_and(|it| it.precedence.version == version)
+        })
     }
 
     /// Gives turns to the nodes that have input, until no message is in flight.
@@ -174,6 +183,7 @@ pub(super) fn three_nodes(c: &mut Criterion) {
         for (version, name) in [(1, "new"), (2, "renewed")] {
             let requests = cluster.requests(numbers.clone(), version);
             counted(Box::new(|| cluster.publish(requests, outstanding)));
+            assert!(cluster.has_three_copies(numbers.end - 1, version));
             let each = |count: usize| count as f64 / BATCH as f64;
             let traffic = &cluster.traffic;
             eprintln!(

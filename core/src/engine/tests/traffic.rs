@@ -88,8 +88,8 @@ impl TestCluster {
                 cluster.links.insert((from, to), ends);
             }
         }
-        // Snapshots are paced.
-        (0..1_000).for_each(|_| cluster.run());
+        // The owners wait for sessions that have nothing to resync, and snapshots are paced.
+        (0..2 * limits::RESYNC_TIMEOUT.as_millis()).for_each(|_| cluster.run());
         cluster.sent.clear();
         cluster.sent_bytes = 0;
         cluster
