@@ -173,6 +173,7 @@ fn an_owner_that_was_first_replica_gets_no_departures() {
     fixture.lose();
 
     fixture.hand_over(None);
+    fixture.handle(Event::Linked(NEXT));
 
     assert_eq!(fixture.take_resync().expect("it has a claim").removed, []);
 }

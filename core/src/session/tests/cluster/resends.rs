@@ -112,7 +112,7 @@ fn a_link_from_the_owner_restarts_only_its_own_slots_and_needs_no_resync() {
         node: OWNER,
         core: carrier,
     }));
-    assert_eq!(fixture.stream_to(OWNER), ["put", "interest"]);
+    assert_eq!(fixture.stream_to(OWNER), ["digest", "put", "interest"]);
 }
 
 #[test]
