@@ -18,7 +18,7 @@ use crate::cluster::fence::{Fence, FenceVerdict};
 use crate::cluster::peer_message::{PeerMessage, PeerPayload, RetainedPuts};
 use crate::cluster::resend;
 use crate::cluster::resync::Resync;
-use crate::cluster::slots::{Slot, SlotTable, TableVersion};
+use crate::cluster::slots::{Epoch, Slot, SlotTable, TableVersion};
 use crate::history::CauseHint;
 use crate::limits;
 use crate::machine::Instant;
@@ -398,8 +398,12 @@ impl SessionClusterHandler<'_> {
     /// Resyncs the slots that this session has used, and those whose owner may wait for it. The
     /// first owner of a cluster does so although the table shows its slots as complete.
     fn resync_where_needed(&mut self, slots: &BTreeSet<Slot>) {
-        let is_needed =
-            |&slot: &Slot| !self.cluster.table.row(slot).is_settled() || self.has_used(slot);
+        let table = &self.cluster.table;
+        let first = Epoch::first_of(table.version().generation);
+        let is_needed = |&slot: &Slot| {
+            let row = table.row(slot);
+            !row.is_complete || row.epoch == first || self.has_used(slot)
+        };
         let needed: Vec<_> = slots.iter().copied().filter(is_needed).collect();
         self.resync(needed);
     }
