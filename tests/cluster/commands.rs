@@ -110,6 +110,7 @@ fn every_reading_command_prints_json_at_every_http_port() {
             "instance list shop",
             "instance overrides",
             "subscribe shop --once",
+            "history shop",
             "list",
             "show shop",
             "clients",

@@ -179,10 +179,13 @@ fn a_key_changes_its_own_instances_and_no_others() {
         &run(&format!("{offline} --pin"), session, Some(&owner)),
         "permission denied",
     );
-    assert_refused(&run(&offline, node.addresses.meta, Some(&owner)), "9603");
     assert_eq!(is_enabled(&owner, session), json!(true));
 
-    assert!(run(&offline, session, Some(&owner)).status.success());
+    assert!(
+        run(&offline, node.addresses.meta, Some(&owner))
+            .status
+            .success()
+    );
     assert_eq!(is_enabled(&owner, node.nacos()), json!(false));
 
     let online = format!("instance online shop {A}");

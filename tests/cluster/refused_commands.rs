@@ -60,7 +60,8 @@ const CLIENT_COMMANDS: [&str; 5] = [
     "list",
 ];
 /// Every command that uses whichever of the two APIs admits it.
-const INSTANCE_COMMANDS: [&str; 6] = [
+const INSTANCE_COMMANDS: [&str; 7] = [
+    "history shop",
     "instance list shop",
     "instance offline shop 127.0.0.1:80",
     "instance online shop 127.0.0.1:80",

@@ -9,7 +9,7 @@ const QUOTED_CHARS_MAX: usize = 500;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// No response came from this address.
-    #[error("cannot reach {0}: {1}; {advice}", advice = advice(.1))]
+    #[error("cannot reach {0}: {1}; {advice}", advice = advice(.0, .1))]
     Unreached(String, io::Error),
     /// The peer at this address is not a node, or runs an incompatible version.
     #[error(
@@ -50,10 +50,18 @@ impl Error {
 }
 
 /// What to check after this failure of a connection.
-fn advice(error: &io::Error) -> &'static str {
+fn advice(address: &str, error: &io::Error) -> &'static str {
     let text = error.to_string();
     match error.kind() {
         io::ErrorKind::NotFound => "check the name in --http or ROLLCALL_HTTP",
+        // A port that requires TLS closes a plaintext connection without a response.
+        io::ErrorKind::ConnectionReset
+        | io::ErrorKind::UnexpectedEof
+        | io::ErrorKind::BrokenPipe
+            if !address.starts_with(super::HTTPS) =>
+        {
+            "check that --http names an HTTP port of a running node, with https:// if it requires TLS"
+        }
         // These come from TLS.
         io::ErrorKind::InvalidData if text.contains("invalid peer certificate") => {
             "check [tls] authority, and that the node's certificate is valid for the host in --http"

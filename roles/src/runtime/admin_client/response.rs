@@ -16,8 +16,6 @@ use crate::runtime::port_hint::PortHint;
 /// The longest response that is read: room for a backup of the largest settings and
 /// configuration entries, in which a byte may take six.
 const RESPONSE_BYTES_MAX: usize = 6 * (limits::SETTINGS_BYTES_MAX + limits::CONFIG_STORE_BYTES_MAX);
-/// The first bytes of a TLS alert.
-const TLS_ALERT: [u8; 2] = [0x15, 0x03];
 /// Where a command takes its credentials from.
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
@@ -47,7 +45,8 @@ impl AdminResponse {
         let mut stream = stream.take(RESPONSE_BYTES_MAX as u64 + 1);
         let failure = stream.read_to_end(&mut bytes).err();
         if bytes.is_empty() {
-            let closed = || io::Error::other("connection closed without a response");
+            let why = "connection closed without a response";
+            let closed = || io::Error::new(ErrorKind::UnexpectedEof, why);
             let error = failure.map_or_else(closed, name_timeout);
             return Err(Error::Unreached(at.to_owned(), error));
         }
@@ -64,11 +63,6 @@ impl AdminResponse {
             let why = format!("{at}: incomplete response; retry, or check the node's log");
             Error::Unavailable(why)
         };
-        if bytes.starts_with(&TLS_ALERT) {
-            return Err(not_a_node(
-                "the port requires TLS, so its address must start with https://",
-            ));
-        }
         if !bytes.starts_with(b"HTTP/") {
             return Err(not_a_node("the response is not HTTP"));
         }
