@@ -83,13 +83,15 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: {{ printf "metadata.labels['%s']" .Values.zoneLabel | quote }}
+            {{- $host := printf "$(ROLLCALL__NODE__NAME).%s" (include "rollcall.podDomain" .) }}
             {{- /* The data directory is below the volume's root, so that the node can make it private. */}}
             {{- $variables := dict
+              "ROLLCALL__NODE__ADVERTISE" $host
               "ROLLCALL__NODE__ROLES" "auto"
               "ROLLCALL__NODE__DATA_DIR" "/var/lib/rollcall/data"
               "ROLLCALL__CLUSTER__NAME" $name
               "ROLLCALL__CLUSTER__META" (include "rollcall.metaNodes" .)
-              "ROLLCALL__CLUSTER__ADVERTISE" (printf "$(ROLLCALL__NODE__NAME).%s" (include "rollcall.podDomain" .))
+              "ROLLCALL__CLUSTER__ADVERTISE" $host
               "ROLLCALL__CLUSTER__SECRET_FILE" "/etc/rollcall/secrets/cluster-secret"
               "ROLLCALL__ADMIN__TOKEN_FILE" "/etc/rollcall/secrets/admin-token"
               "ROLLCALL__ADMIN__HOST_NAMES" (include "rollcall.hostNames" .)
