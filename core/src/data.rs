@@ -439,7 +439,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         let cause = cause.unwrap_or(Cause::Registered);
         self.commit(now, &data_info_id, change, cause);
         if !matches!(predecessor, ListChange::Unchanged) {
-            self.commit(now, &data_info_id, predecessor, Cause::Replaced);
+            self.commit(now, &data_info_id, predecessor, Cause::ClientRestarted);
         }
         refused.map(Denial::Removed)
     }

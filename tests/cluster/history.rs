@@ -202,9 +202,9 @@ fn check_permissions(node: &Rollcall) {
         request("PUT", "/v1/services/mine/10.0.0.9:80?ttl=600").status,
         200
     );
-    run_access_ok(node, &["remove-key", "reader"]);
+    run_access_ok(node, &["add-key", "reader", "--subscribe", "bolt"]);
     let revoked = wait_for(node, "service=mine", &[ADDED, "removed: access revoked"]);
-    assert_eq!(revoked[1]["detail"], "/api/access/remove");
+    assert_eq!(revoked[1]["detail"], "/api/access/add");
 }
 
 #[test]

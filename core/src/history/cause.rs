@@ -42,10 +42,12 @@ pub enum Cause {
     Client = 15,
     /// An override ended by itself.
     Automatic = 16,
+    /// A new process of the client registered the same value under another id.
+    ClientRestarted = 17,
 }
 
 /// All causes with their names, by number.
-const NAMES: [(Cause, &str); 17] = [
+const NAMES: [(Cause, &str); 18] = [
     (Cause::Unknown, "unknown"),
     (Cause::Registered, "registered"),
     (Cause::Deregistered, "deregistered"),
@@ -63,6 +65,7 @@ const NAMES: [(Cause, &str); 17] = [
     (Cause::Refused, "update refused"),
     (Cause::Client, "client"),
     (Cause::Automatic, "automatic"),
+    (Cause::ClientRestarted, "client restarted"),
 ];
 
 impl Cause {
@@ -106,9 +109,9 @@ mod tests {
 
     #[test]
     fn numbers_round_trip_and_those_of_a_later_release_are_unknown() {
-        for number in 0..17 {
+        for number in 0..18 {
             assert_eq!(u8::from(Cause::from(number)), number);
         }
-        assert_eq!(Cause::from(17), Cause::Unknown);
+        assert_eq!(Cause::from(18), Cause::Unknown);
     }
 }

@@ -150,8 +150,10 @@ impl HistoryPage {
 
     /// Sorts the entries, and drops the oldest beyond `limit`.
     pub fn keep_newest(&mut self, limit: usize) {
+        // The owner lists a restarted client first, but its history must not end with a removal.
+        let is_later = |it: &HistoryEntry| it.cause != Cause::ClientRestarted;
         self.entries
-            .sort_by_key(|it| (it.at_ms, it.version, it.change));
+            .sort_by_key(|it| (it.at_ms, is_later(it), it.version, it.change));
         let excess = self.entries.len().saturating_sub(limit);
         self.is_truncated |= excess > 0;
         self.entries.drain(..excess);

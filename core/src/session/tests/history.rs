@@ -125,7 +125,8 @@ fn a_restored_publisher_leaves_with_its_cause() {
         [(Change::Removed, Cause::GraceExpired)]
     );
     assert_eq!(dropped.take_changes(), [(Change::Removed, Cause::Operator)]);
-    assert_eq!(replaced.take_changes(), []);
+    let restarted = (Change::Removed, Cause::ClientRestarted);
+    assert_eq!(replaced.take_changes()[1..], [restarted]);
 }
 
 #[test]
