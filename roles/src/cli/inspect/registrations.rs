@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -137,10 +138,16 @@ fn acknowledgements(
     client: &AdminClient,
     query: &str,
 ) -> Result<BTreeMap<(DataInfoId, String), Acknowledged>, StatusError> {
-    let Some(body) = client.search(&format!("/api/subscribers?{query}"))? else {
+    let limit = limits::HISTORY_ROWS_MAX;
+    let Some(body) = client.search(&format!("/api/subscribers?{query}&limit={limit}"))? else {
         return Ok(BTreeMap::new());
     };
     let mut subscribers = client.parse::<SubscriberList>(&body)?.subscribers;
+    if subscribers.len() >= limit {
+        warn(&format!(
+            "only {limit} subscribers are shown with their acknowledged versions"
+        ));
+    }
     // Of a client's several subscriptions to a service, the one that is furthest behind counts.
     subscribers.sort_by_key(|it| std::cmp::Reverse(it.acknowledged.acknowledged_version));
     let entries = subscribers.into_iter().map(|it| {
