@@ -133,7 +133,8 @@ fn a_certificate_of_another_authority_or_name_is_refused() {
         }
 
         assert!(one.links.nodes().is_empty());
-        assert!(unknown.links.nodes().is_empty() && another.links.nodes().is_empty());
+        // A refused node has a link until the refusal arrives.
+        until(|| unknown.links.nodes().is_empty() && another.links.nodes().is_empty()).await;
     });
 }
 
