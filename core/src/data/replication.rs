@@ -58,7 +58,6 @@ use cluster::ShardCluster;
 use digests::DigestChecker;
 use dirty::RetainedPut;
 use inheritance::VersionKeeper;
-use losses::DroppedInput;
 use ownership::SessionInput;
 use repairs::RepairHandler;
 use replica::{ReplicaProgress, ReplicaUpdate};
@@ -109,14 +108,16 @@ impl<'a> Replicator<'a> {
         match event {
             Event::FromSession { session, message } => {
                 let slot = self.cluster.table.slot_of(message.data_info_id());
-                self.on_input(now, slot, session, SessionInput::Request(message), out);
+                self.takeover()
+                    .on_input(now, slot, session, SessionInput::Request(message), out);
             }
             Event::Resync {
                 session,
                 slot,
                 resync,
             } => {
-                self.on_input(now, slot, session, SessionInput::Resync(*resync), out);
+                self.takeover()
+                    .on_input(now, slot, session, SessionInput::Resync(*resync), out);
             }
             Event::FromNode { node, message } => self.on_peer_message(now, node, *message, out),
             Event::Table(table) => self.on_table(now, table, out),
@@ -193,11 +194,12 @@ impl<'a> Replicator<'a> {
         match message.content {
             PeerPayload::ToData(request) => self.on_request(now, slot, session, request, out),
             PeerPayload::Resync(resync) => {
-                self.on_input(now, slot, session, SessionInput::Resync(resync), out);
+                self.takeover()
+                    .on_input(now, slot, session, SessionInput::Resync(resync), out);
             }
             PeerPayload::Digests(digests) if digests.is_only_for(slot) => {
                 let digest = SessionInput::Digest(digests.get(slot));
-                self.on_input(now, slot, session, digest, out);
+                self.takeover().on_input(now, slot, session, digest, out);
             }
             PeerPayload::Digests(digests) => {
                 DigestChecker::new(self.state, self.cluster).on_digests(node, &digests, out);
@@ -247,32 +249,13 @@ impl<'a> Replicator<'a> {
         out: &mut Vec<Effect>,
     ) {
         let retained = RetainedPut::of(session.node, &request);
-        self.on_input(now, slot, session, SessionInput::Request(request), out);
+        self.takeover()
+            .on_input(now, slot, session, SessionInput::Request(request), out);
         if let Some(put) = retained
             && let Some(owned) = self.cluster.owned_mut(slot)
         {
             owned.on_retained(put);
         }
-    }
-
-    /// Passes a session's input to the owner of the slot, and records it if it may be dropped there.
-    fn on_input(
-        &mut self,
-        now: Now,
-        slot: Slot,
-        session: NodeCore,
-        input: SessionInput,
-        out: &mut Vec<Effect>,
-    ) {
-        let owned = self.cluster.owned(slot);
-        if let Some(owned) = owned.filter(|it| it.is_input_full()) {
-            let dropped = DroppedInput {
-                has_resync: owned.is_following() && matches!(input, SessionInput::Resync(_)),
-                ..DroppedInput::default()
-            };
-            self.cluster.losses.on_dropped(slot, session.node, dropped);
-        }
-        self.takeover().on_input(now, slot, session, input, out);
     }
 
     /// Applies a message from the owner of a slot that this node replicates, and acknowledges it.

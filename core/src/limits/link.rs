@@ -102,8 +102,11 @@ pub const PEER_OUTBOX_PROGRESS_BYTES_MIN: u64 = 32 << 10;
 /// Delay before an unanswered request is sent again over a link that was not cut. Such a link
 /// loses nothing, so this only limits the damage of a bug.
 pub const PEER_RESEND_AFTER: Duration = Duration::from_secs(300);
-/// The same for a node below protocol 5, which drops requests from its full queues without notice.
+/// The same delay for a node below protocol 5, which drops requests from its full queues without notice.
 pub const OLDER_PEER_RESEND_AFTER: Duration = Duration::from_secs(10);
+/// The same for the resync that a takeover waits for. It is shorter, because the slot is unavailable
+/// meanwhile. A resync that is still queued is not queued again.
+pub const TAKEOVER_RESEND_AFTER: Duration = Duration::from_secs(30);
 /// Delay before a previous replica below protocol 5 is queried a second time, which leaves it time
 /// to answer before the takeover ends.
 pub const OLDER_PEER_QUERY_AFTER: Duration = Duration::from_secs(5);

@@ -21,7 +21,7 @@ pub(super) struct Losses {
 pub(super) struct DroppedInput {
     /// The table that the shard needs before it can accept the input.
     pub(super) table_version: TableVersion,
-    /// It includes a resync, which a takeover may be waiting for.
+    /// It includes a resync or a digest, which a takeover may be waiting for.
     pub(super) has_resync: bool,
 }
 

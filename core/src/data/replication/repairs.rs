@@ -147,7 +147,7 @@ impl<'a> RepairHandler<'a> {
                     self.query_again(node, slot, out);
                 }
             }
-            if now.since(since) >= limits::PEER_RESEND_AFTER {
+            if now.since(since) >= limits::TAKEOVER_RESEND_AFTER {
                 wait.since = Some(now);
                 let owned = self.cluster.owned(slot).into_iter();
                 let pending = owned.flat_map(|it| it.phase.pending_sessions(&table));

@@ -18,6 +18,7 @@ use crate::model::version::DatumVersion;
 use super::cluster::{ShardCluster, SlotHandover};
 use super::digests::DigestChecker;
 use super::inheritance::VersionKeeper;
+use super::losses::DroppedInput;
 use super::ownership::{OwnerPhase, Ownership, SessionInput};
 use super::reconcile::Reconciler;
 use super::replica::ReplicaProgress;
@@ -67,6 +68,13 @@ impl<'a> TakeoverHandler<'a> {
             (OwnerPhase::Resyncing { .. } | OwnerPhase::Following { .. }, _) => false,
         };
         match input {
+            input if !is_admitted && owned.is_input_full() => {
+                let dropped = DroppedInput {
+                    has_resync: owned.is_following() && !matches!(input, SessionInput::Request(_)),
+                    ..DroppedInput::default()
+                };
+                self.cluster.losses.on_dropped(slot, session.node, dropped);
+            }
             input if !is_admitted => owned.queue_input(session, input),
             SessionInput::Request(request) => self.writer().on_request(now, session, request, out),
             SessionInput::Resync(resync) => self.on_resync(now, slot, session.node, resync, out),
