@@ -79,9 +79,7 @@ impl CountedNode {
     fn new() -> Self {
         let (me, seed) = (NodeCore::default(), Seed(1));
         let session = Session::new(SessionIdentity::new(me, 1, 1), seed);
-        let mut data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
-        let pool = BlockPool::new(&MemoryBudget::new(usize::MAX), 1);
-        data.record_history(Recorder::new(pool));
+        let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
         let now = Now {
             monotonic: Instant(1),
             wall_ms: 1_800_000_000_000,
@@ -217,6 +215,8 @@ fn declared(register_id: &str, version: i64) -> RegistrationInfo {
 #[test]
 fn a_change_pushed_to_a_thousand_subscribers_allocates_nothing_for_each() {
     let mut node = CountedNode::new();
+    let pool = BlockPool::new(&MemoryBudget::new(usize::MAX), 1);
+    node.engine.data_mut().record_history(Recorder::new(pool));
     let publisher = node.open(0);
     for slot in 1..=SUBSCRIBERS {
         let subscriber = node.open(slot);
