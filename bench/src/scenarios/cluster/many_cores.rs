@@ -10,6 +10,7 @@ use serde_json::json;
 use super::load;
 use super::nodes::{ALL_ROLES, NodeSpec, Nodes};
 use super::sizes::StepContext;
+use super::traffic::await_calm;
 use crate::args::Publish;
 use crate::harness::interrupt;
 use crate::harness::process::{self, Thread};
@@ -72,6 +73,7 @@ pub(super) fn serial_share(context: &StepContext<'_>, report: &mut Report) -> io
         spec(sizes.peer_roles),
     ];
     let nodes = Nodes::start_with(&specs, context.layout)?;
+    await_calm(&nodes, sizes.calm, sizes.observe_for)?;
     let node = nodes.up(0).expect("it was just started");
     let (connections, length) = (sizes.loading_connections, sizes.rest / 2);
     let mut measure = |load: &str, run: &mut dyn FnMut() -> io::Result<f64>| {

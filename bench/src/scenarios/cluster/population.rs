@@ -19,8 +19,6 @@ const BATCH: usize = 250;
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// The interval between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The traffic per node and second below which a cluster is at rest. It sends about 500 B.
-const CALM_BYTES_PER_SECOND: f64 = 5_000.0;
 
 /// The size of a population.
 #[derive(Clone, Copy, Debug)]
@@ -141,12 +139,11 @@ impl Population {
 
     /// Acknowledges pushes until the nodes have sent next to nothing for `calm`.
     pub(super) fn run_until_calm(&mut self, nodes: &Nodes, calm: Duration) -> io::Result<()> {
-        let bytes_max = CALM_BYTES_PER_SECOND * nodes.count() as f64;
         let start = Instant::now();
         while start.elapsed() < TIMEOUT {
             let (from, meter) = (Instant::now(), TrafficMeter::start(nodes)?);
             self.run_for(calm)?;
-            if meter.read(nodes)?.bytes < bytes_max * from.elapsed().as_secs_f64() {
+            if meter.read(nodes)?.is_calm(nodes, from.elapsed()) {
                 return Ok(());
             }
         }

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::nodes::{ALL_ROLES, NodeSpec, Nodes};
 use super::population::Population;
 use super::sizes::StepContext;
-use super::traffic::TrafficMeter;
+use super::traffic::{TrafficMeter, await_calm};
 use crate::report::{Report, ms, rounded};
 
 /// The table titles.
@@ -77,6 +77,7 @@ fn reset_links_of(cores: usize, context: &StepContext<'_>, report: &mut Report) 
     ];
     let nodes = Nodes::start_with(&specs, context.layout)?;
     let proxies = [nodes.proxy(1), nodes.proxy(2)];
+    await_calm(&nodes, sizes.calm, sizes.observe_for)?;
     // From here on, the data links carry the most.
     proxies.iter().for_each(|proxy| proxy.clear_counts());
     let both = [nodes.address(1), nodes.address(2)];

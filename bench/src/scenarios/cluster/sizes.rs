@@ -139,7 +139,7 @@ impl Sizes {
             memory_limit_bytes: 1 << 20,
             zones: 2,
             nodes_per_zone: 2,
-            reset_cores: &[2],
+            reset_cores: &[1],
             joining_cores: 4,
             loaded_cores: 2,
             loading_connections: 8,

@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use super::nodes::Nodes;
+
+/// The traffic per node and second below which a cluster is at rest. It sends about 500 B.
+const CALM_BYTES_PER_SECOND: f64 = 5_000.0;
 
 /// The counters of the running nodes at one time, by process id.
 pub(super) struct TrafficMeter(BTreeMap<Option<u32>, Counters>);
@@ -24,6 +28,27 @@ pub(super) struct Traffic {
     /// `None` for a release that does not count them.
     pub(super) messages: Option<f64>,
     pub(super) cpu: Duration,
+}
+
+impl Traffic {
+    /// Whether this is what a cluster at rest sends in `time`.
+    pub(super) fn is_calm(self, nodes: &Nodes, time: Duration) -> bool {
+        self.bytes < CALM_BYTES_PER_SECOND * nodes.count() as f64 * time.as_secs_f64()
+    }
+}
+
+/// Waits until a cluster without clients has been at rest for `calm`, but no longer than `within`.
+/// The owners of a new cluster still report on their slots after these are balanced.
+pub(super) fn await_calm(nodes: &Nodes, calm: Duration, within: Duration) -> io::Result<()> {
+    let start = Instant::now();
+    while start.elapsed() < within {
+        let meter = TrafficMeter::start(nodes)?;
+        thread::sleep(calm);
+        if meter.read(nodes)?.is_calm(nodes, calm) {
+            break;
+        }
+    }
+    Ok(())
 }
 
 impl TrafficMeter {
