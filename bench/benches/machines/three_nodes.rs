@@ -60,7 +60,7 @@ impl BenchCluster {
         for core in &mut cluster.cores {
             core.engine.install_table(INCARNATION, &table);
         }
-        // The owners wait for sessions that have nothing to resync, and snapshots are paced.
+        // Let the takeovers and the paced snapshots finish.
         for _ in 0..2 * limits::RESYNC_TIMEOUT.as_millis() {
             cluster.elapsed_ms += 1;
             cluster.run();

@@ -88,7 +88,7 @@ impl TestCluster {
                 cluster.links.insert((from, to), ends);
             }
         }
-        // The owners wait for sessions that have nothing to resync, and snapshots are paced.
+        // Let the takeovers and the paced snapshots finish.
         (0..2 * limits::RESYNC_TIMEOUT.as_millis()).for_each(|_| cluster.run());
         cluster.sent.clear();
         cluster.sent_bytes = 0;
