@@ -102,7 +102,7 @@ impl<'o> Writer<'o> {
     }
 
     /// Writes a string that the caller knows to be ASCII and to fit in one chunk.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn ascii(&mut self, text: &[u8]) {
         debug_assert!(text.len() <= CHUNK_MAX && text.is_ascii());
         self.last_chunk_head(text.len());

@@ -65,7 +65,7 @@ pub fn write_prefix<'a>(
     writer.text(prefix.data_info_id.group());
     writer.text(prefix.data_info_id.instance_id());
     writer.text(prefix.segment);
-    writer.text(prefix.scope.as_str());
+    writer.ascii(prefix.scope.as_str().as_bytes());
     writer.long(prefix.version);
     writer.text(prefix.local_zone);
     write_register_ids(&mut writer, register_ids);
