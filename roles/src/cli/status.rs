@@ -345,8 +345,10 @@ impl ClusterStatus {
 
     /// The lines that apply only to the queried node.
     fn queried_node_lines(&self) -> Vec<String> {
-        let queried = self.node.as_deref();
-        let queried = queried.map_or(String::new(), |id| format!(" on {}", self.name_of(id)));
+        // A node that has not joined is in no list.
+        let mut nodes = self.nodes.iter().chain(&self.absent);
+        let queried = nodes.find(|node| Some(&node.id) == self.node.as_ref());
+        let queried = queried.map_or(String::new(), |node| format!(" on {}", node.label()));
         let runtime = self
             .runtime
             .iter()
