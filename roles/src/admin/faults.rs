@@ -140,7 +140,8 @@ fn of_nodes(facts: &NodeFacts, cluster: &ClusterFacts, silent: &[NodeId]) -> Vec
     // Nodes without the meta role are not all linked to each other, so a missing response is no
     // fault there unless the node is isolated.
     if cluster.health.is_some() || facts.is_isolated {
-        let members = cluster.nodes.iter().filter(|it| silent.contains(&it.id));
+        let others = cluster.nodes.iter().filter(|it| it.id != cluster.node);
+        let members = others.filter(|it| silent.contains(&it.id));
         let unexplained = members.filter(|it| entry(it.id).is_none_or(|it| it.is_ready));
         let texts = unexplained.map(|it| format!("node {} is not responding", label(it)));
         faults.extend(texts.map(|text| FaultKind::NodeDown.with(text)));

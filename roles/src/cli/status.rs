@@ -62,7 +62,11 @@ struct SlotStatus {
     moving: u64,
     incomplete: u64,
     not_level: u64,
+    /// The slots with fewer copies than the running nodes could hold.
     short: u64,
+    /// The same, counting the nodes that are expected back. Older nodes do not send it.
+    #[serde(default)]
+    lacking_copies: u64,
     #[serde(default)]
     copies: u64,
     #[serde(default)]
@@ -77,9 +81,11 @@ impl SlotStatus {
             incomplete,
             not_level,
             short,
+            lacking_copies,
             copies,
             are_kept,
         } = self;
+        let short = short.max(lacking_copies);
         let paused = if *are_kept {
             "; rebalancing is paused"
         } else {

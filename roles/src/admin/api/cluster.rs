@@ -77,7 +77,7 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
         "slots": cluster.slots.as_ref().map(|slots| json!({
             "count": slots.count, "moving": slots.moving, "incomplete": slots.incomplete,
             "notLevel": slots.out_of_sync, "short": slots.under_replicated, "copies": slots.replica_count,
-            "areKept": node.meta().is_rebalancing_paused(),
+            "lackingCopies": slots.lacking_copies, "areKept": node.meta().is_rebalancing_paused(),
         })),
         "nodes": nodes,
         "absent": absent,

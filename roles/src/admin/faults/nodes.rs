@@ -5,7 +5,7 @@ use rollcall_core::meta::membership::UnhealthyNode;
 use rollcall_core::model::names::{Name, NodeId};
 
 use super::own_reasons;
-use crate::admin::node::{ClusterFacts, NodeFacts};
+use crate::admin::node::{ClusterFacts, NodeFacts, NodePhase};
 
 /// A row of the node tables.
 pub(in crate::admin) struct NodeLine<'a> {
@@ -27,6 +27,7 @@ pub(in crate::admin) fn node_lines<'a>(
     let members = cluster.nodes.iter().map(|node| {
         let is_silent = silent.contains(&node.id);
         let state = match reported(node.id) {
+            _ if node.id == cluster.node && facts.phase == NodePhase::Starting => "unready",
             // Without a leader, a dead node stays a member.
             _ if is_silent && cluster.leader.is_none() && node.id != cluster.node => "down",
             Some(state) => state,
