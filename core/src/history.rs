@@ -17,7 +17,7 @@ mod record;
 mod recorder;
 mod search;
 
-pub use block::{Block, BlockPool, Lane};
+pub use block::{Block, BlockPool, Series};
 pub use cause::Cause;
 pub use entry::{AddressFilter, Change, HistoryEntry, HistoryFilter, Note, OperatorCommand};
 pub use frame::{frame_header, frame_payloads};

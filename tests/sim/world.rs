@@ -368,9 +368,9 @@ impl SimWorld {
         let output = std::mem::take(&mut self.cores[core].engine.output);
         let has_admin_effects = !output.federation.is_empty() || !output.taken_offline.is_empty();
         assert!(!has_admin_effects, "this world has no operators");
-        for (lane, operation) in output.disk {
+        for (queue, operation) in output.disk {
             if !self.steps.is_down {
-                self.submit_to_disk(core, lane, operation);
+                self.submit_to_disk(core, queue, operation);
             }
         }
         if self.steps.is_down {
@@ -451,16 +451,16 @@ impl SimWorld {
         }
     }
 
-    fn submit_to_disk(&mut self, core: usize, lane: journal::DiskQueue, operation: DiskOperation) {
-        self.note(format_args!("{core} {lane:?} {operation:?}"));
+    fn submit_to_disk(&mut self, core: usize, queue: journal::DiskQueue, operation: DiskOperation) {
+        self.note(format_args!("{core} {queue:?} {operation:?}"));
         let disk = self.cores[core].disk.as_mut().expect("a world with disks");
         let at = self.now.monotonic + disk.delay(&mut self.random);
         let is_early = self.planted == Some(PlantedBug::WriteAnsweredEarly);
         let number = self.steps.next();
-        if is_early && lane == journal::DiskQueue::Foreground {
+        if is_early && queue == journal::DiskQueue::Foreground {
             self.answer_early(core, number, operation);
         } else {
-            disk.submit(number, at, lane, operation);
+            disk.submit(number, at, queue, operation);
         }
         self.steps.pass(number, OperationStage::Submitted);
     }
@@ -496,11 +496,11 @@ impl SimWorld {
         for from in 0..self.size.cores {
             let sender = self.core_index(node, from);
             let to = self.cores[core].member.core.index();
-            let lane = &mut self.cores[sender].channels[to];
-            let Some((_, batch)) = lane.slot.take_if(|(at, _)| *at <= self.now.monotonic) else {
+            let queue = &mut self.cores[sender].channels[to];
+            let Some((_, batch)) = queue.slot.take_if(|(at, _)| *at <= self.now.monotonic) else {
                 continue;
             };
-            let is_relieved = std::mem::take(&mut lane.is_congested);
+            let is_relieved = std::mem::take(&mut queue.is_congested);
             for message in self.tamper_with_batch(batch) {
                 let core_id = CoreId(from);
                 let event = session::Event::FromCore {
@@ -520,14 +520,14 @@ impl SimWorld {
         let node = self.node_of(core);
         for to in 0..self.size.cores {
             let at = self.delay(60);
-            let lane = &mut self.cores[core].channels[usize::from(to)];
-            if lane.outbox.is_empty() {
+            let queue = &mut self.cores[core].channels[usize::from(to)];
+            if queue.outbox.is_empty() {
                 continue;
             }
-            if lane.slot.is_none() {
-                let batch = lane.outbox.drain(..).collect();
-                lane.slot = Some((at, batch));
-            } else if !std::mem::replace(&mut lane.is_congested, true) {
+            if queue.slot.is_none() {
+                let batch = queue.outbox.drain(..).collect();
+                queue.slot = Some((at, batch));
+            } else if !std::mem::replace(&mut queue.is_congested, true) {
                 let receiver = self.core_index(node, to);
                 self.notify_congestion(core, receiver, true);
             }

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::limits;
 use crate::support::budget::{MemoryBudget, MemoryCharge};
 
-/// A series of files with a size limit of its own. What fills one lane evicts nothing from another.
+/// Numbered files with a size limit of their own. What fills one series evicts nothing from another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Lane {
+pub enum Series {
     /// The changes of services within their quota.
     #[default]
     Regular,
@@ -40,7 +40,7 @@ struct SpareBlocks {
 pub struct Block {
     pub(super) bytes: Box<[u8]>,
     pub(super) len: usize,
-    lane: Lane,
+    series: Series,
     pool: Option<Arc<BlockPool>>,
 }
 
@@ -77,7 +77,7 @@ impl BlockPool {
     }
 
     /// An empty block, unless all are in use. It never waits for another thread.
-    pub(super) fn take(self: &Arc<Self>, lane: Lane) -> Option<Block> {
+    pub(super) fn take(self: &Arc<Self>, series: Series) -> Option<Block> {
         let one_more = |count: usize| (count < self.blocks_max).then_some(count + 1);
         self.in_use.fetch_update(Relaxed, Relaxed, one_more).ok()?;
         let reused = self.spare.try_lock().ok().and_then(|mut spare| {
@@ -87,7 +87,7 @@ impl BlockPool {
         Some(Block {
             bytes: reused.unwrap_or_else(|| vec![0; limits::HISTORY_BLOCK_BYTES].into()),
             len: 0,
-            lane,
+            series,
             pool: Some(Arc::clone(self)),
         })
     }
@@ -112,9 +112,9 @@ impl Block {
         &self.bytes[..self.len]
     }
 
-    /// The lane that the records belong to.
-    pub fn lane(&self) -> Lane {
-        self.lane
+    /// The series that the records belong to.
+    pub fn series(&self) -> Series {
+        self.series
     }
 }
 
@@ -128,7 +128,7 @@ impl Drop for Block {
 
 impl fmt::Debug for Block {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Block({:?}, {} bytes)", self.lane, self.len)
+        write!(f, "Block({:?}, {} bytes)", self.series, self.len)
     }
 }
 

@@ -110,9 +110,15 @@ fn copy_start<const N: usize>(out: &mut [u8], bytes: &[u8]) -> usize {
         return N;
     }
     if !bytes.is_empty() {
-        out[..bytes.len()].copy_from_slice(bytes);
+        copy_all(out, bytes);
     }
     bytes.len()
+}
+
+/// Not inlined, or the compiler merges both copies of `copy_start` into one of variable size.
+#[inline(never)]
+fn copy_all(out: &mut [u8], bytes: &[u8]) {
+    out[..bytes.len()].copy_from_slice(bytes);
 }
 
 /// A record that is split into its fields, but not decoded.

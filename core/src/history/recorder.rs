@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::record::{self, ADDED, ListEvent, RECORD_BYTES_MAX, REMOVED, UPDATED, ValueChange};
-use super::{Block, BlockPool, Cause, Lane};
+use super::{Block, BlockPool, Cause, Series};
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::boxes::OBJECT;
@@ -15,7 +15,7 @@ use crate::protocol::instance_text::InstanceAddress;
 #[derive(Debug)]
 pub struct Recorder {
     pool: Arc<BlockPool>,
-    /// The blocks being filled: the regular lane's, then the busy lane's.
+    /// The blocks being filled: the regular series', then the busy series'.
     open: [Block; 2],
     /// Bounded by the pool.
     full: Vec<Block>,
@@ -66,19 +66,20 @@ impl Recorder {
             (Some(old), None) => (REMOVED, old, None),
             (Some(old), Some(new)) => (UPDATED, new, Some(old)),
         };
-        let is_plain = publisher.boxes.count() == 1
-            && previous.is_none_or(|it| it.boxes.count() == 1)
-            && event.service.packed().0.len() <= limits::NAME_BYTES_MAX;
-        if !is_plain {
-            return self.record_each_value(now, event, old, new);
+        if let Some(value) = only_value(publisher)
+            && let Some(previous) = previous.map_or(Some(&[][..]), only_value)
+            && event.service.packed().0.len() <= limits::NAME_BYTES_MAX
+        {
+            let change = ValueChange {
+                kind,
+                publisher,
+                value,
+                previous,
+            };
+            self.append(now, &event, &change);
+        } else {
+            self.record_each_value(now, event, old, new);
         }
-        let change = ValueChange {
-            kind,
-            publisher,
-            value: only_value(publisher),
-            previous: previous.map_or(&[][..], only_value),
-        };
-        self.append(now, &event, &change);
     }
 
     /// Records a publisher without exactly one value, or a service with overlong names.
@@ -127,16 +128,16 @@ impl Recorder {
     fn append(&mut self, now: Now, event: &ListEvent<'_>, change: &ValueChange<'_>) {
         let counter = event.service.ring_hash() as usize % limits::HISTORY_QUOTA_COUNTERS;
         let count = &mut self.counts[counter];
-        let lane = usize::from(*count == u8::MAX);
-        *count = count.saturating_add(1);
+        let series = usize::from(*count == u8::MAX);
+        *count += u8::from(series == 0);
         loop {
-            let block = &mut self.open[lane];
-            let rest = block.bytes.get_mut(block.len..);
+            let block = &mut self.open[series];
+            let rest = block.bytes.get_mut(block.len..block.len + RECORD_BYTES_MAX);
             if let Some(room) = rest.and_then(<[u8]>::first_chunk_mut::<RECORD_BYTES_MAX>) {
                 block.len += record::encode(room, now.wall_ms, event, change);
                 return;
             }
-            if !self.start_block(now.monotonic, lane) {
+            if !self.start_block(now.monotonic, series) {
                 return self.pool.count_dropped(1);
             }
         }
@@ -144,20 +145,20 @@ impl Recorder {
 
     /// Returns false if the pool has no block left.
     #[cold]
-    fn start_block(&mut self, now: Instant, lane: usize) -> bool {
+    fn start_block(&mut self, now: Instant, series: usize) -> bool {
         if now >= self.period_ends_at {
             self.counts.fill(0);
             self.period_ends_at = now + limits::HISTORY_QUOTA_PERIOD;
         }
-        let previous = std::mem::take(&mut self.open[lane]);
+        let previous = std::mem::take(&mut self.open[series]);
         if previous.len > 0 {
             self.full.push(previous);
             self.flush_at = Some(now);
         }
-        let Some(block) = self.pool.take([Lane::Regular, Lane::Busy][lane]) else {
+        let Some(block) = self.pool.take([Series::Regular, Series::Busy][series]) else {
             return false;
         };
-        self.open[lane] = block;
+        self.open[series] = block;
         self.flush_at
             .get_or_insert(now + limits::HISTORY_FLUSH_DELAY);
         true
@@ -168,9 +169,11 @@ impl Recorder {
 type Value<'a> = (Option<InstanceAddress>, &'a [u8]);
 
 #[inline(always)]
-fn only_value(publisher: &Publisher) -> &[u8] {
-    let bytes = publisher.boxes.bytes();
-    bytes.get(OBJECT.len()..).unwrap_or_default()
+fn only_value(publisher: &Publisher) -> Option<&[u8]> {
+    if publisher.boxes.count() != 1 {
+        return None;
+    }
+    publisher.boxes.bytes().get(OBJECT.len()..)
 }
 
 /// The first values of a publisher. One that has none counts as one empty value.

@@ -235,11 +235,11 @@ fn a_search_returns_the_newest_entries_and_says_that_there_are_more() {
 }
 
 #[test]
-fn a_noisy_service_fills_only_the_busy_lane_until_its_quota_is_renewed() {
+fn a_noisy_service_fills_only_the_busy_series_until_its_quota_is_renewed() {
     let mut history = TestHistory::new();
     let regular = |history: &mut TestHistory| {
         let blocks = history.recorder.take_blocks();
-        let blocks = blocks.filter(|it| it.lane() == Lane::Regular);
+        let blocks = blocks.filter(|it| it.series() == Series::Regular);
         blocks
             .map(|it| entries_in(it.records()).count())
             .sum::<usize>()

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 
 use rollcall_core::history::{
-    Block, BlockPool, HistoryFilter, HistoryPage, Lane, Note, Search, entries_in,
+    Block, BlockPool, HistoryFilter, HistoryPage, Note, Search, Series, entries_in,
 };
 use rollcall_core::limits;
 use rollcall_core::model::names::NodeId;
@@ -167,11 +167,11 @@ impl SharedHistory {
 
     fn search(&self, filter: HistoryFilter) -> HistoryPage {
         let mut search = Search::new(filter);
-        for lane in files::LANES {
-            for file in files::list(&self.directory, lane).iter().rev() {
-                file.read_since(search.since_ms(), |payload| match lane {
-                    Lane::Regular | Lane::Busy => search.add_block(payload),
-                    Lane::Notes => search.add_note(payload),
+        for series in files::ALL_SERIES {
+            for file in files::list(&self.directory, series).iter().rev() {
+                file.read_since(search.since_ms(), |payload| match series {
+                    Series::Regular | Series::Busy => search.add_block(payload),
+                    Series::Notes => search.add_note(payload),
                 });
             }
         }
@@ -180,7 +180,7 @@ impl SharedHistory {
             return page;
         };
         let mut commands = Vec::new();
-        for file in files::list(&self.directory, Lane::Notes).iter().rev() {
+        for file in files::list(&self.directory, Series::Notes).iter().rev() {
             file.read_since(*times.start(), |payload| {
                 if let Ok(Note::Command(command)) = serde_json::from_slice(payload)
                     && command.started_ms <= *times.end()

@@ -1,30 +1,30 @@
-//! The numbered files of each lane: `history/regular-0000000001`, and so on. The oldest file of a
-//! lane is deleted when the lane is full.
+//! The numbered files of each series: `history/regular-0000000001`, and so on. The oldest file of a
+//! series is deleted when the series is full.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use rollcall_core::history::{Lane, frame_header, frame_payloads};
+use rollcall_core::history::{Series, frame_header, frame_payloads};
 use rollcall_core::limits;
 
-pub(super) const LANES: [Lane; 3] = [Lane::Regular, Lane::Busy, Lane::Notes];
-/// A lane has at least this many files, so that deleting one loses little of it.
+pub(super) const ALL_SERIES: [Series; 3] = [Series::Regular, Series::Busy, Series::Notes];
+/// A series has at least this many files, so that deleting one loses little of it.
 const FILES_MIN: u64 = 8;
 /// How much earlier a file's modification time can be than its newest record.
 const MODIFIED_SLACK_MS: u64 = 2_000;
 
-/// A lane's name, and its share of the history in eighths.
-fn layout(lane: Lane) -> (&'static str, u64) {
-    match lane {
-        Lane::Regular => ("regular", 4),
-        Lane::Busy => ("busy", 3),
-        Lane::Notes => ("notes", 1),
+/// A series' name, and its share of the history in eighths.
+fn layout(series: Series) -> (&'static str, u64) {
+    match series {
+        Series::Regular => ("regular", 4),
+        Series::Busy => ("busy", 3),
+        Series::Notes => ("notes", 1),
     }
 }
 
-/// One file of a lane.
+/// One file of a series.
 pub(super) struct HistoryFile {
     number: u64,
     path: PathBuf,
@@ -32,12 +32,12 @@ pub(super) struct HistoryFile {
     modified_ms: u64,
 }
 
-/// The files of a lane, oldest first. What cannot be read is left out.
-pub(super) fn list(directory: &Path, lane: Lane) -> Vec<HistoryFile> {
+/// The files of a series, oldest first. What cannot be read is left out.
+pub(super) fn list(directory: &Path, series: Series) -> Vec<HistoryFile> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let files = entries.filter_map(|entry| {
         let name = entry.file_name();
-        let number = name.to_str()?.strip_prefix(layout(lane).0)?;
+        let number = name.to_str()?.strip_prefix(layout(series).0)?;
         let metadata = entry.metadata().ok().filter(fs::Metadata::is_file)?;
         Some(HistoryFile {
             number: number.strip_prefix('-')?.parse().ok()?,
@@ -65,22 +65,22 @@ impl HistoryFile {
     }
 }
 
-/// Appends frames to one lane.
-pub(super) struct LaneWriter {
+/// Appends frames to one series.
+pub(super) struct SeriesWriter {
     directory: PathBuf,
-    lane: Lane,
-    lane_bytes_max: u64,
+    series: Series,
+    series_bytes_max: u64,
     /// The newest file, with its size.
     open: Option<(File, u64)>,
 }
 
-impl LaneWriter {
-    /// `bytes_max` is the size of all lanes together.
-    pub(super) fn new(directory: &Path, lane: Lane, bytes_max: u64) -> Self {
+impl SeriesWriter {
+    /// `bytes_max` is the size of all series together.
+    pub(super) fn new(directory: &Path, series: Series, bytes_max: u64) -> Self {
         Self {
             directory: directory.to_owned(),
-            lane,
-            lane_bytes_max: bytes_max / 8 * layout(lane).1,
+            series,
+            series_bytes_max: bytes_max / 8 * layout(series).1,
             open: None,
         }
     }
@@ -102,7 +102,7 @@ impl LaneWriter {
     }
 
     fn file_bytes_max(&self) -> u64 {
-        (self.lane_bytes_max / FILES_MIN).min(limits::HISTORY_FILE_BYTES_MAX)
+        (self.series_bytes_max / FILES_MIN).min(limits::HISTORY_FILE_BYTES_MAX)
     }
 
     /// Opens the newest file if the frame fits, or else the next one. Makes room for all of it.
@@ -111,20 +111,20 @@ impl LaneWriter {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             _ => {}
         }
-        let mut files = list(&self.directory, self.lane);
+        let mut files = list(&self.directory, self.series);
         let next = files.last().map_or(1, |it| it.number.saturating_add(1));
         let (path, bytes) = match files.pop_if(|it| it.bytes + frame_bytes <= self.file_bytes_max())
         {
             Some(newest) => (newest.path, newest.bytes),
             None => {
-                let name = format!("{}-{next:010}", layout(self.lane).0);
+                let name = format!("{}-{next:010}", layout(self.series).0);
                 (self.directory.join(name), 0)
             }
         };
         let mut total = self.file_bytes_max().max(frame_bytes);
         for file in files.iter().rev() {
             total = total.saturating_add(file.bytes);
-            if total > self.lane_bytes_max {
+            if total > self.series_bytes_max {
                 fs::remove_file(&file.path)?;
             }
         }
@@ -142,39 +142,39 @@ mod tests {
 
     const BYTES_MAX: u64 = 1 << 20;
 
-    fn first_bytes(directory: &Path, lane: Lane) -> Vec<u8> {
+    fn first_bytes(directory: &Path, series: Series) -> Vec<u8> {
         let mut found = Vec::new();
-        for file in list(directory, lane) {
+        for file in list(directory, series) {
             file.read_since(0, |payload| found.push(payload[0]));
         }
         found
     }
 
     #[test]
-    fn a_full_lane_loses_its_oldest_frames_and_no_other_lane_loses_any() {
+    fn a_full_series_loses_its_oldest_frames_and_no_other_series_loses_any() {
         let directory = tempfile::tempdir().expect("a directory");
         let [mut regular, mut busy, _] =
-            LANES.map(|it| LaneWriter::new(directory.path(), it, BYTES_MAX));
+            ALL_SERIES.map(|it| SeriesWriter::new(directory.path(), it, BYTES_MAX));
         regular.append(&[7]).expect("written");
 
         for number in 0..=255 {
             busy.append(&[number; 10_000]).expect("written");
         }
 
-        let files = list(directory.path(), Lane::Busy);
+        let files = list(directory.path(), Series::Busy);
         assert!(files.iter().map(|it| it.bytes).sum::<u64>() <= BYTES_MAX / 8 * 3);
-        let kept = first_bytes(directory.path(), Lane::Busy);
+        let kept = first_bytes(directory.path(), Series::Busy);
         assert!(
             kept.len() > 30 && kept.iter().copied().eq(kept[0]..=255),
             "{kept:?}"
         );
-        assert_eq!(first_bytes(directory.path(), Lane::Regular), [7]);
+        assert_eq!(first_bytes(directory.path(), Series::Regular), [7]);
     }
 
     #[test]
     fn a_restart_continues_the_newest_file_behind_a_torn_frame() {
         let directory = tempfile::tempdir().expect("a directory");
-        let start = || LaneWriter::new(directory.path(), Lane::Regular, BYTES_MAX);
+        let start = || SeriesWriter::new(directory.path(), Series::Regular, BYTES_MAX);
         let mut writer = start();
         writer.append(&[1; 50]).expect("written");
         writer.append(&[2; 50]).expect("written");
@@ -183,7 +183,7 @@ mod tests {
 
         start().append(&[3; 50]).expect("written");
 
-        assert_eq!(first_bytes(directory.path(), Lane::Regular), [1, 3]);
-        assert_eq!(list(directory.path(), Lane::Regular).len(), 1);
+        assert_eq!(first_bytes(directory.path(), Series::Regular), [1, 3]);
+        assert_eq!(list(directory.path(), Series::Regular).len(), 1);
     }
 }

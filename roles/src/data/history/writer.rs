@@ -5,12 +5,12 @@ use std::io;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use rollcall_core::history::{Block, HistoryEntry, Lane, Note, entries_in};
+use rollcall_core::history::{Block, HistoryEntry, Note, Series, entries_in};
 use rollcall_core::limits;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::log_limit::LogLimiter;
 
-use super::files::{LANES, LaneWriter};
+use super::files::{ALL_SERIES, SeriesWriter};
 use super::{HistoryOptions, SharedHistory};
 
 /// How often a disk that keeps failing is logged.
@@ -32,7 +32,7 @@ pub(super) enum Job {
 
 pub(super) struct HistoryWriter {
     shared: Arc<SharedHistory>,
-    lanes: [LaneWriter; 3],
+    writers: [SeriesWriter; 3],
     is_logged: bool,
     failures: LogLimiter,
 }
@@ -45,7 +45,8 @@ impl HistoryWriter {
         let share = disk.filter(|&it| it > 0).unwrap_or(u64::MAX) / limits::HISTORY_DISK_DIVISOR;
         let bytes_max = options.bytes_max.min(share);
         Self {
-            lanes: LANES.map(|lane| LaneWriter::new(&shared.directory, lane, bytes_max)),
+            writers: ALL_SERIES
+                .map(|series| SeriesWriter::new(&shared.directory, series, bytes_max)),
             shared,
             is_logged: options.is_logged,
             failures: LogLimiter::new(1, FAILURE_LOG_INTERVAL),
@@ -64,7 +65,7 @@ impl HistoryWriter {
     }
 
     fn write_block(&mut self, block: &Block) {
-        if let Err(error) = self.lanes[block.lane() as usize].append(block.records()) {
+        if let Err(error) = self.writers[block.series() as usize].append(block.records()) {
             self.on_failure(&error, entries_in(block.records()).count());
         }
         if self.is_logged {
@@ -75,7 +76,7 @@ impl HistoryWriter {
 
     fn write_note(&mut self, note: &Note, is_own: bool) {
         let json = serde_json::to_vec(note).map_err(io::Error::other);
-        if let Err(error) = json.and_then(|it| self.lanes[Lane::Notes as usize].append(&it)) {
+        if let Err(error) = json.and_then(|it| self.writers[Series::Notes as usize].append(&it)) {
             self.on_failure(&error, 1);
         }
         if let Note::Override(entry) = note
