@@ -3,7 +3,6 @@
 //! A record is created once, on the core that owns the socket, and is immutable. The registration,
 //! the datum and the session's view share it.
 
-use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
@@ -252,45 +251,17 @@ impl ZoneEntry {
             publisher,
         }
     }
-}
 
-/// A value that is sorted by its registration id.
-trait SortedById {
-    /// Returns the id's sort prefix and the full id.
-    fn sort_key(&self) -> (u64, &RegisterId);
-}
-
-impl SortedById for ZoneEntry {
     fn sort_key(&self) -> (u64, &RegisterId) {
         (self.sort_prefix, &self.publisher.register_id)
     }
-}
 
-impl SortedById for RegisterId {
-    fn sort_key(&self) -> (u64, &RegisterId) {
-        (self.sort_prefix(), self)
+    /// Returns a function that compares an entry with this id.
+    fn order_for(register_id: &RegisterId) -> impl Fn(&Self) -> Ordering {
+        let key = (register_id.sort_prefix(), register_id);
+        move |entry| entry.sort_key().cmp(&key)
     }
 }
-
-impl Ord for dyn SortedById + '_ {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.sort_key().cmp(&other.sort_key())
-    }
-}
-
-impl PartialOrd for dyn SortedById + '_ {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for dyn SortedById + '_ {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for dyn SortedById + '_ {}
 
 impl Ord for ZoneEntry {
     fn cmp(&self, other: &Self) -> Ordering {
@@ -312,12 +283,6 @@ impl PartialEq for ZoneEntry {
 
 impl Eq for ZoneEntry {}
 
-impl<'a> Borrow<dyn SortedById + 'a> for ZoneEntry {
-    fn borrow(&self) -> &(dyn SortedById + 'a) {
-        self
-    }
-}
-
 impl Zone {
     /// Returns the zone's name.
     pub fn name(&self) -> &Name {
@@ -330,7 +295,7 @@ impl Zone {
     }
 
     fn get(&self, register_id: &RegisterId) -> Option<&Arc<Publisher>> {
-        let entry = self.entries.get::<dyn SortedById>(register_id)?;
+        let entry = self.entries.get(ZoneEntry::order_for(register_id))?;
         Some(&entry.publisher)
     }
 }
@@ -358,7 +323,7 @@ impl Publishers {
         let mut zones = self.zones.iter_mut();
         let existing = zones.find_map(|zone| {
             zone.entries
-                .get_mut::<dyn SortedById>(&publisher.register_id)
+                .get_mut(ZoneEntry::order_for(&publisher.register_id))
         });
         let moved = match existing.map(|found| &mut found.publisher) {
             Some(existing) if should_retain(existing) => return Err(NotReplaced),
@@ -388,7 +353,7 @@ impl Publishers {
     pub fn remove(&mut self, register_id: &RegisterId) -> Option<Arc<Publisher>> {
         let mut zones = self.zones.iter_mut().enumerate();
         let (index, removed) = zones.find_map(|(index, zone)| {
-            let removed = zone.entries.take::<dyn SortedById>(register_id)?;
+            let removed = zone.entries.take(ZoneEntry::order_for(register_id))?;
             Some((index, removed.publisher))
         })?;
         self.pushed_bytes -= removed.pushed_bytes();
@@ -441,7 +406,7 @@ impl Publishers {
         let first = after.map_or(0, |(zone, _)| self.search(zone).unwrap_or_else(|next| next));
         self.zones[first..].iter().flat_map(move |zone| {
             let last = after.filter(|(of, _)| *of == zone.name);
-            let last = last.map(|(_, register_id)| register_id as &dyn SortedById);
+            let last = last.map(|(_, register_id)| ZoneEntry::order_for(register_id));
             zone.entries.iter_after(last).map(|entry| &entry.publisher)
         })
     }

@@ -1,6 +1,6 @@
 //! A compact sorted set. A node has millions of them, most with few items.
 
-use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::mem;
 
 use smallvec::SmallVec;
@@ -10,6 +10,8 @@ const RUN_MAX: usize = 128;
 
 /// A sorted set with little memory overhead. A B-tree of one item is as large as one of eleven, and
 /// a large B-tree is one-third empty.
+///
+/// A lookup takes a function that compares an item with the wanted one, as `binary_search_by` does.
 #[derive(Clone, Debug)]
 pub struct SmallSet<T> {
     /// Sorted, non-empty runs of items.
@@ -44,27 +46,21 @@ impl<T> SmallSet<T> {
 }
 
 impl<T: Ord> SmallSet<T> {
-    /// Returns the item equal to `key`.
-    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&T>
-    where
-        T: Borrow<Q>,
-    {
-        let (run, index) = self.search(key);
+    /// Returns the wanted item.
+    pub fn get(&self, order: impl Fn(&T) -> Ordering) -> Option<&T> {
+        let (run, index) = self.search(order);
         index.ok().map(|index| &self.runs[run][index])
     }
 
-    /// Returns the item equal to `key`. The caller must not change its sort order.
-    pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut T>
-    where
-        T: Borrow<Q>,
-    {
-        let (run, index) = self.search(key);
+    /// Returns the wanted item. The caller must not change its sort order.
+    pub fn get_mut(&mut self, order: impl Fn(&T) -> Ordering) -> Option<&mut T> {
+        let (run, index) = self.search(order);
         index.ok().map(|index| &mut self.runs[run][index])
     }
 
     /// Inserts an item, and returns the equal item that it replaces.
     pub fn replace(&mut self, item: T) -> Option<T> {
-        let (run, index) = match self.search(&item) {
+        let (run, index) = match self.search(|it| it.cmp(&item)) {
             (run, Ok(index)) => return Some(mem::replace(&mut self.runs[run][index], item)),
             (run, Err(index)) => (run, index),
         };
@@ -85,12 +81,9 @@ impl<T: Ord> SmallSet<T> {
         None
     }
 
-    /// Removes and returns the item equal to `key`.
-    pub fn take<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<T>
-    where
-        T: Borrow<Q>,
-    {
-        let (run, index) = self.search(key);
+    /// Removes and returns the wanted item.
+    pub fn take(&mut self, order: impl Fn(&T) -> Ordering) -> Option<T> {
+        let (run, index) = self.search(order);
         let items = self.runs.get_mut(run)?;
         let taken = items.remove(index.ok()?);
         self.len -= 1;
@@ -104,29 +97,20 @@ impl<T: Ord> SmallSet<T> {
 
     /// Iterates over the items after `last`, which need not be in the set, or over all items if it
     /// is `None`.
-    pub fn iter_after<Q: Ord + ?Sized>(&self, last: Option<&Q>) -> impl Iterator<Item = &T>
-    where
-        T: Borrow<Q>,
-    {
+    pub fn iter_after(&self, last: Option<impl Fn(&T) -> Ordering>) -> impl Iterator<Item = &T> {
         let (run, index) = last.map_or((0, Err(0)), |last| self.search(last));
         let passed = index.map_or_else(|next| next, |own| own + 1);
         self.runs[run..].iter().flatten().skip(passed)
     }
 
-    /// Returns the run that holds or would hold `key`, and the search result within that run.
+    /// Returns the run that holds or would hold the wanted item, and the search result within it.
     #[inline]
-    fn search<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
-    where
-        T: Borrow<Q>,
-    {
+    fn search(&self, order: impl Fn(&T) -> Ordering) -> (usize, Result<usize, usize>) {
         let Some(later) = self.runs.get(1..) else {
             return (0, Err(0));
         };
-        let run = later.partition_point(|run| run[0].borrow() <= key);
-        (
-            run,
-            self.runs[run].binary_search_by(|it| it.borrow().cmp(key)),
-        )
+        let run = later.partition_point(|run| order(&run[0]).is_le());
+        (run, self.runs[run].binary_search_by(order))
     }
 }
 
@@ -170,16 +154,17 @@ mod tests {
         for step in 0..20_000_u64 {
             random = crate::model::names::mix(random);
             let item = random % 800;
+            let order = |it: &u64| it.cmp(&item);
             // Alternate between phases of mostly inserts and mostly removals.
             let is_removal = random >> 32 & 3 != 0;
             if is_removal == (step / 1_000 % 2 == 0) {
-                assert_eq!(set.take(&item), expected.take(&item));
+                assert_eq!(set.take(order), expected.take(&item));
             } else {
                 assert_eq!(set.replace(item), expected.replace(item));
             }
             assert_eq!(set.len(), expected.len());
-            assert_eq!(set.get(&item), expected.get(&item));
-            assert!(set.iter_after(Some(&item)).eq(expected.range(item + 1..)));
+            assert_eq!(set.get(order), expected.get(&item));
+            assert!(set.iter_after(Some(order)).eq(expected.range(item + 1..)));
         }
         assert!(set.iter().eq(&expected));
         assert!(set.into_iter().eq(expected));

@@ -29,6 +29,16 @@ const VALUES: [u8; 256] = {
     }
     values
 };
+/// The two digits of each byte.
+const DIGIT_PAIRS: [[u8; 2]; 256] = {
+    let mut pairs = [[0; 2]; 256];
+    let mut byte = 0;
+    while byte < pairs.len() {
+        pairs[byte] = [DIGITS[byte >> 4], DIGITS[byte & 0xf]];
+        byte += 1;
+    }
+    pairs
+};
 
 impl Uuid {
     /// Returns a hash that is the same on all nodes.
@@ -84,8 +94,7 @@ impl Uuid {
     pub fn text(self) -> [u8; 36] {
         let mut text = [b'-'; 36];
         for (byte, offset) in self.to_bytes().into_iter().zip(DIGIT_OFFSETS) {
-            text[offset] = DIGITS[usize::from(byte >> 4)];
-            text[offset + 1] = DIGITS[usize::from(byte & 0xf)];
+            text[offset..offset + 2].copy_from_slice(&DIGIT_PAIRS[usize::from(byte)]);
         }
         text
     }

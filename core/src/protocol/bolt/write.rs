@@ -72,14 +72,15 @@ impl<'a> Head<'a> {
         let start = out.len();
         match self.protocol {
             Protocol::V1 => out.push(1),
-            Protocol::V2Plain => out.extend([2, 1]),
-            Protocol::V2 { .. } => out.extend([2, 2]),
+            Protocol::V2Plain => out.extend_from_slice(&[2, 1]),
+            Protocol::V2 { .. } => out.extend_from_slice(&[2, 2]),
         }
-        out.push(self.kind.type_byte());
-        out.extend(self.kind.command().to_be_bytes());
-        out.push(COMMAND_VERSION);
-        out.extend(self.request_id.to_be_bytes());
-        out.push(self.codec);
+        // Fields of fixed size are appended together, because each append checks the capacity.
+        let mut command = [self.kind.type_byte(), 0, 0, COMMAND_VERSION, 0, 0, 0, 0, 0];
+        command[1..3].copy_from_slice(&self.kind.command().to_be_bytes());
+        command[4..8].copy_from_slice(&self.request_id.to_be_bytes());
+        command[8] = self.codec;
+        out.extend_from_slice(&command);
         match self.protocol {
             Protocol::V1 => {}
             v2 => out.push(v2.has_crc().into()),
@@ -88,18 +89,19 @@ impl<'a> Head<'a> {
             Kind::Request { timeout_ms }
             | Kind::OneWay { timeout_ms }
             | Kind::Heartbeat { timeout_ms } => {
-                out.extend(timeout_ms.to_be_bytes());
+                out.extend_from_slice(&timeout_ms.to_be_bytes());
             }
             Kind::Response { status } | Kind::HeartbeatAck { status } => {
-                out.extend(status.code().to_be_bytes());
+                out.extend_from_slice(&status.code().to_be_bytes());
             }
         }
         let class_len =
             u16::try_from(self.class.len()).expect("class names are constants of a few bytes");
-        out.extend(class_len.to_be_bytes());
-        out.extend(NO_HEADER);
-        out.extend([0; CONTENT_LEN_LEN]);
-        out.extend(self.class.as_bytes());
+        // The header is empty, and the content's length is set later.
+        let mut lengths = [0; CLASS_LEN_LEN + HEADER_LEN_LEN + CONTENT_LEN_LEN];
+        lengths[..CLASS_LEN_LEN].copy_from_slice(&class_len.to_be_bytes());
+        out.extend_from_slice(&lengths);
+        out.extend_from_slice(self.class.as_bytes());
         let content_len_at = out.len() - self.class.len() - CONTENT_LEN_LEN;
         Begun {
             start,
@@ -124,7 +126,8 @@ pub fn write_heartbeat_ack(out: &mut Vec<u8>, heartbeat: &Frame<'_>) {
 
 /// The version of the command, which every receiver ignores.
 const COMMAND_VERSION: u8 = 1;
-const NO_HEADER: [u8; 2] = [0; 2];
+const CLASS_LEN_LEN: usize = 2;
+const HEADER_LEN_LEN: usize = 2;
 const CONTENT_LEN_LEN: usize = 4;
 
 /// A frame whose content is being appended.

@@ -540,7 +540,7 @@ fn remove_from_index(
     key: &(RegisterId, DataInfoId),
 ) {
     if let Some(of_connection) = claims.get_mut(&connect_id) {
-        of_connection.take(key);
+        of_connection.take(|it| it.cmp(key));
         if of_connection.is_empty() {
             claims.remove(&connect_id);
         }
