@@ -320,6 +320,7 @@ impl Session {
                 subscription(info, Projection::Config, Scope::DataCenter, registers)
             }
             ClientRequest::SyncConfig => {
+                context.stats.requests_sync_config += 1;
                 let response = side.on_sync_config(context, connection);
                 return out.push(Effect::respond(origin, response));
             }

@@ -111,7 +111,7 @@ stats! {
         }
         /// Client connections accepted.
         Counter "connections_opened_total" { connections_opened }
-        /// Client connections closed, by reason.
+        /// Client connections closed, by reason. The reasons keepalive and stop are always 0.
         Counter "connections_closed_total" by "reason" {
             closed_by_peer = "peer",
             closed_by_error = "error",
@@ -125,7 +125,7 @@ stats! {
             closed_operator = "operator",
             closed_stop = "stop",
         }
-        /// Client connections refused before any request was read, by reason.
+        /// Client connections refused before any request was read, by reason. The reason draining is always 0.
         Counter "connections_refused_total" by "reason" {
             refused_total_limit = "total_limit",
             refused_per_ip_limit = "per_ip_limit",
@@ -207,7 +207,7 @@ stats! {
             requests_heartbeat = "heartbeat",
             requests_other = "other",
         }
-        /// Responses sent, by outcome.
+        /// Responses by outcome: accepted registrations and subscriptions (success), refused requests, and errors.
         Counter "responses_total" by "outcome" {
             responses_success = "success",
             responses_refused = "refused",
@@ -310,7 +310,7 @@ stats! {
             frames_bad_class = "class",
             frames_bad_body = "body",
         }
-        /// Stale, unknown or invalid completions, messages and responses that were dropped, by reason.
+        /// Stale, unknown or invalid completions, messages and responses that were dropped, by reason. Unknown responses count as stale_response.
         Counter "dropped_total" by "reason" {
             dropped_stale_completion = "stale_completion",
             dropped_stale_message = "stale_message",
@@ -328,7 +328,7 @@ stats! {
 
         /// Messages sent to other cores.
         Counter "mesh_messages_total" { mesh_messages }
-        /// Message batches sent to other cores.
+        /// Always 0: batches of messages to other cores are not counted.
         Counter "mesh_batches_total" { mesh_batches }
         /// Times that a request waited because another core applied backpressure.
         Counter "mesh_waits_total" { mesh_waits }

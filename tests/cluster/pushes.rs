@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use rollcall_tests::frame::{FrameKind, Layout};
 use rollcall_tests::hessian::Value;
 use rollcall_tests::messages::{self, PushedConfig};
-use rollcall_tests::{Acknowledge, List, RawClient, Registration, Rollcall, Text, cpu, timing};
+use rollcall_tests::{
+    Acknowledge, List, RawClient, Registration, Rollcall, Text, cpu, eventually, timing,
+};
 
 const SCOPES: [&str; 3] = ["zone", "dataCenter", "global"];
 
@@ -236,6 +238,7 @@ on_one_and_two_cores! {
             client.heartbeat();
             assert_eq!(client.take_received_lists(), []);
         }
+        node.wait_for_journal();
         node.stop_pushes(false);
 
         assert_eq!(before.list().strings(), ["5"], "the first word is the newest");
@@ -274,6 +277,25 @@ on_one_and_two_cores! {
         assert_eq!(answer.field("success"), &Value::Bool(true));
         assert_eq!(answer.field("availableSegments"), &Value::List(vec![Value::Text("DefaultDataCenter".into())]));
         assert_eq!(answer.field("retryInterval").number(), Some(0));
+    }
+
+    fn requests_are_counted_by_kind_and_accepted_ones_as_successes(cores: usize) {
+        let node = Rollcall::start(cores);
+        let mut client = node.client();
+        let unknown = Value::Object("com.example.Unknown".into(), Vec::new());
+
+        let service = Registration::new("counted", "p");
+        publish(&mut client, &service, &["a"]);
+        client.register_ok(&Registration::new("counted", "s").subscribe("zone"));
+        for request in [messages::sync_config(), messages::cancel_addresses(&["127.0.0.1:1"]), unknown] {
+            let id = client.send(&request);
+            client.response(id);
+        }
+
+        for kind in ["publish", "subscribe", "sync_config", "cancel_address", "other"] {
+            eventually(kind, || node.metric(&format!("rollcall_requests_total{{kind=\"{kind}\"}}")) == 1);
+        }
+        assert_eq!(node.metric("rollcall_responses_total{outcome=\"success\"}"), 2);
     }
 
     fn a_session_speaks_the_protocol_its_peer_speaks(cores: usize) {

@@ -1,4 +1,4 @@
-//! Writes the journal that a killed node would leave.
+//! Writes the journal that a killed node would leave, and waits for that of a running node.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -15,6 +15,18 @@ use rollcall_core::model::names::{
 };
 use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
+
+use crate::{Rollcall, eventually};
+
+impl Rollcall {
+    /// Waits until the journal has every change so far. Neither a response nor a push proves that:
+    /// a response never waits for the journal, and a push waits only for a limited time.
+    pub fn wait_for_journal(&self) {
+        eventually("the journal is written", || {
+            self.metric("rollcall_journal_bytes{of=\"pending\"}") == 0
+        });
+    }
+}
 
 /// The clock-based version `later_ms` milliseconds from now.
 pub fn clock_version(later_ms: u64) -> DatumVersion {

@@ -190,6 +190,12 @@ impl Journal {
         self.active.as_ref().map_or(0, ActiveSegment::pending_bytes)
     }
 
+    /// The bytes that a crash of the process would lose.
+    pub(super) fn unwritten_bytes(&self) -> u64 {
+        let active = self.active.as_ref();
+        active.map_or(0, ActiveSegment::unwritten_bytes)
+    }
+
     /// The version at which more should be reserved. Below it, versions may follow the clock. Above
     /// it they count up by one, because only half of the reserved range is left.
     pub(super) fn renew_at(&self) -> DatumVersion {

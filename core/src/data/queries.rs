@@ -122,7 +122,7 @@ impl Data {
         stats.journal_written_bytes = state.journal.written_bytes();
         stats.journal_disk_bytes = state.journal.disk_bytes();
         stats.journal_live_bytes = state.journal.live_bytes();
-        stats.journal_pending_bytes = state.journal.pending_bytes() as u64;
+        stats.journal_pending_bytes = state.journal.unwritten_bytes();
         stats
     }
 }

@@ -179,6 +179,7 @@ impl ConnectionSide {
                 RegistrationKind::Publisher,
                 info.register_id,
                 info.version,
+                &mut context.stats,
             ));
         }
         if boxes.bytes().len() > limits::PUBLISHER_BYTES_MAX {
@@ -315,7 +316,7 @@ impl ConnectionSide {
                 stats,
             );
         }
-        ClientResponse::registered(kind, register_id, version)
+        ClientResponse::registered(kind, register_id, version, stats)
     }
 
     /// Lists the data centers whose lists the client may use, the local one first. A blocked client
@@ -380,6 +381,7 @@ impl ConnectionSide {
                             RegistrationKind::Publisher,
                             register_id,
                             version,
+                            &mut context.stats,
                         )
                     }
                     Err(refusal) => {

@@ -93,11 +93,14 @@ pub enum ClientResponse {
 }
 
 impl ClientResponse {
+    /// An acceptance, which is counted in `stats`.
     pub(super) fn registered(
         kind: RegistrationKind,
         register_id: RegisterId,
         version: i64,
+        stats: &mut Stats,
     ) -> Self {
+        stats.responses_success += 1;
         Self::Registered {
             kind,
             register_id,

@@ -240,6 +240,7 @@ impl ClientHandler {
                 .authorize(connect_id, frame, &mut request, session);
         }
         if let ClientRequest::CancelAddresses(connections) = &request {
+            self.stats.requests_cancel_address += 1;
             let peer = self.peer_ip(connect_id);
             let is_allowed = peer.is_some_and(|peer| self.cancel_policy.allows(peer));
             let should_log = || self.should_log(peer?, "", "cancel");
@@ -317,6 +318,7 @@ impl ClientHandler {
         {
             tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, service = data_id, app, reason = %error, untold = suppressed, "request refused (repeats from this address are counted, not logged)");
         }
+        self.stats.requests_other += u64::from(matches!(error, MessageError::UnknownClass { .. }));
         *match error {
             MessageError::UnknownClass { .. } | MessageError::WrongClass { .. } => {
                 &mut self.stats.frames_bad_class

@@ -57,6 +57,11 @@ impl ActiveSegment {
         self.pending.len()
     }
 
+    /// The pending bytes and those of the write in flight.
+    pub(super) fn unwritten_bytes(&self) -> u64 {
+        self.len().saturating_sub(self.written)
+    }
+
     pub(super) fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }

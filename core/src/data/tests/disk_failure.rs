@@ -40,6 +40,24 @@ fn many_large_publishers_in_one_turn_are_not_a_disk_failure() {
 }
 
 #[test]
+fn a_write_in_flight_counts_as_not_written_yet() {
+    let mut node = JournaledShard::new();
+    node.settle();
+    node.put("s", large("p"));
+    node.turn();
+    assert_eq!(
+        node.data.journal().pending_bytes(),
+        0,
+        "a write has taken them"
+    );
+    assert!(node.data.refresh_stats().journal_pending_bytes > 0);
+
+    node.settle();
+
+    assert_eq!(node.data.refresh_stats().journal_pending_bytes, 0);
+}
+
+#[test]
 fn a_hung_write_is_reported_as_a_slow_disk_until_writes_are_fast() {
     let mut node = JournaledShard::new();
     node.put("s", publisher("a", 1, 1, "one"));
