@@ -52,6 +52,7 @@ on_one_and_two_cores! {
         publish(&mut provider, "site", "stays away", "10.0.0.1:12201");
         assert_eq!(listed(&node, "site", 2).len(), 2);
 
+        node.wait_for_journal();
         node.kill();
         node.restart();
         let mut provider = node.client();

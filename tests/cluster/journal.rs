@@ -180,6 +180,7 @@ on_one_and_two_cores! {
         let mut observer = node.client();
         observer.subscribe_all(&services);
         observer.lists_until(&services, &[&value]);
+        node.wait_for_journal();
         node.kill();
         drop(publisher);
         let segments = segments(node.data_dir()).into_iter().flatten();
@@ -225,6 +226,7 @@ on_one_and_two_cores! {
         let mut publisher = node.client();
         publisher.publish_all(&services, "a", 1, &value);
         observer.lists_until(&gone, &[&value]);
+        node.wait_for_journal();
         node.kill();
         node.restart();
         assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
@@ -242,6 +244,7 @@ on_one_and_two_cores! {
         let mut observer = node.client();
         observer.subscribe_all(&services);
         observer.lists_until(&services, &["a"]);
+        node.wait_for_journal();
         node.kill();
         drop(publisher);
         cpu::release();
@@ -276,6 +279,7 @@ on_one_and_two_cores! {
         let mut observer = node.client();
         observer.subscribe_all(&services);
         observer.lists_until(&services, &["b"]);
+        node.wait_for_journal();
         node.kill();
         drop(publisher);
         cpu::release();
@@ -350,6 +354,7 @@ on_one_and_two_cores! {
                 }
             }
             observer.lists_until(&services, &[&value]);
+            node.wait_for_journal();
             random.pause(Duration::from_millis(60));
 
             node.kill();

@@ -244,8 +244,8 @@ fn a_failover_fails_no_registration() {
 
     for (service, request) in services().iter().zip(requests) {
         assert!(client.registered(request).success, "{service}");
-        assert!(shows(&nodes[0], service, "during"), "{service}");
     }
+    // Lists wait for the journal and responses do not, so a query could still get the previous list.
     watcher.lists_until(&services(), &["during"]);
     nodes[2].kill();
 }

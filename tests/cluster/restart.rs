@@ -134,6 +134,7 @@ on_one_and_two_cores! {
         let _pay = publish(&node, "pay", 3);
         observe(&node).list_of(&["pay", "shop"]);
 
+        node.wait_for_journal();
         node.kill();
         node.restart();
 
@@ -152,6 +153,7 @@ on_one_and_two_cores! {
         let publishers = everybody.map(|name| publisher(&node, &services, name));
         let before = versions(&subscriber(&node, &services).lists_until(&services, &everybody));
 
+        node.wait_for_journal();
         node.kill();
         drop(publishers);
         let began = Instant::now();
@@ -181,6 +183,7 @@ on_one_and_two_cores! {
         publisher.publish_all(&services, "a", 5, "before");
         subscriber(&node, &services).lists_until(&services, &["before"]);
 
+        node.wait_for_journal();
         node.kill();
         drop(publisher);
         node.restart();
@@ -210,6 +213,7 @@ on_one_and_two_cores! {
         let left = [(unregistered, &["stays"][..]), (closed, &["stays"]), (emptied, &[])];
         let versions = left.map(|(service, strings)| subscriber(&node, &[service.to_owned()]).list_of(strings).version);
 
+        node.wait_for_journal();
         node.kill();
         node.restart();
 
@@ -229,6 +233,7 @@ fn lists_are_whole_on_whatever_number_of_cores_comes_next() {
     let mut held = subscriber(&node, &services).lists_until(&services, &["a", "b"]);
     let mut value = "a".to_owned();
     for (version, cores) in [(2, 2), (3, 1), (4, 2), (5, 2)] {
+        node.wait_for_journal();
         node.kill();
         // Kill starts with a different core count at various moments.
         for millis in [10, 40, 80, 160] {

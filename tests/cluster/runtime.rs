@@ -66,6 +66,7 @@ fn without_io_uring_a_node_warns_once_serves_and_keeps_its_journal() {
             consumer.subscribe_all(&services);
             provider.publish_all(&services, "p", 1, "10.0.0.7:80");
             consumer.list_of(&["10.0.0.7:80"]);
+            node.wait_for_journal();
             node.kill();
             node.restart();
 

@@ -222,6 +222,7 @@ on_one_and_two_cores! {
             };
             all_are_taken();
 
+            node.wait_for_journal();
             node.kill();
             node.restart();
 

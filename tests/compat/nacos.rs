@@ -131,6 +131,7 @@ on_one_and_two_cores! {
         let others = &all[1..];
 
         for (port, is_orderly) in [(81, false), (82, true)] {
+            node.wait_for_journal();
             match is_orderly {
                 true => assert!(node.stop().success()),
                 false => node.kill(),
