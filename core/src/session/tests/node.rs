@@ -698,9 +698,9 @@ pub(super) fn registration_info(
 
 /// The response to an accepted publisher.
 pub(super) fn accepted(register_id: &str, version: i64) -> ClientResponse {
-    ClientResponse::registered(
-        RegistrationKind::Publisher,
-        RegisterId::new(register_id),
+    ClientResponse::Registered {
+        kind: RegistrationKind::Publisher,
+        register_id: RegisterId::new(register_id),
         version,
-    )
+    }
 }
