@@ -293,6 +293,11 @@ fn a_replica_that_may_have_dropped_its_data_between_two_tables_is_not_in_sync() 
 }
 
 #[test]
+fn a_refusal_that_waits_for_a_dead_replica_is_no_divergence() {
+    cluster_holds(&[407_098]);
+}
+
+#[test]
 fn a_removed_publisher_may_return_if_all_nodes_that_knew_have_crashed() {
     cluster_holds(&[1219, 51048]);
 }

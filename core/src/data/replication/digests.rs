@@ -53,6 +53,14 @@ impl<'a> DigestChecker<'a> {
             {
                 continue;
             }
+            // The session counts a refused claim until it is told, which may take a whole outage.
+            // A resync would store the claim regardless of the limit.
+            if cluster
+                .owned(slot)
+                .is_some_and(|it| it.owes_refusal_to(node))
+            {
+                continue;
+            }
             if !mismatched.contains(&(node, slot)) {
                 cluster.mismatched.insert((node, slot));
                 continue;

@@ -119,6 +119,11 @@ impl Ownership {
         self.unreplicated.len()
     }
 
+    /// Whether a session on this node has yet to be told that a change was refused.
+    pub(super) fn owes_refusal_to(&self, node: NodeId) -> bool {
+        self.unreplicated.has_refusal_for(node)
+    }
+
     /// Starts an ownership. `has_replica` is whether this node was following the previous owner.
     pub(super) fn new(now: Instant, row: &SlotRow, has_replica: bool) -> Self {
         Self {

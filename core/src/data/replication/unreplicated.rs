@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::cluster::exchange::{ToSession, Token};
 use crate::cluster::replication::Position;
 use crate::limits;
-use crate::model::names::{DataInfoId, NodeCore};
+use crate::model::names::{DataInfoId, NodeCore, NodeId};
 
 /// The waiting messages of one slot, each with the position that it waits for.
 #[derive(Debug, Default)]
@@ -38,6 +38,14 @@ impl UnreplicatedMessages {
 
     pub(super) fn has_notice(&self) -> bool {
         self.notices > 0
+    }
+
+    /// Whether the refusal of a change from this node is among the messages.
+    pub(super) fn has_refusal_for(&self, node: NodeId) -> bool {
+        self.queue.iter().any(|(_, to, message)| {
+            to.node == node
+                && matches!(message, ToSession::Done { refused, .. } if refused.is_some())
+        })
     }
 
     /// The position that the next message waits for.

@@ -150,3 +150,23 @@ fn a_divergence_between_owner_and_session_is_repaired() {
     assert_eq!(nodes.stored(B), ["held", "lost"]);
     assert_eq!(nodes.data_mut(A).refresh_stats().divergences_repaired, 1);
 }
+
+#[test]
+fn a_refusal_that_waits_for_the_replica_is_no_divergence() {
+    let mut nodes = TestDataNodes::new();
+    nodes.deliver();
+    nodes.resync_requests.clear();
+    // Nothing is delivered to the replica from here on.
+    nodes.put(C, A, "held", 1);
+    nodes.data_mut(A).state.capacity.list_bytes_max = 1;
+    nodes.put(C, A, "refused", 1);
+    assert_eq!(nodes.stored(A), ["held"]);
+
+    let claims = [published(C, "held", 1), published(C, "refused", 1)];
+    for _ in 0..3 {
+        nodes.send_digests(C, EVERY, &claims);
+    }
+
+    assert!(nodes.resync_requests.is_empty());
+    assert_eq!(nodes.data_mut(A).refresh_stats().divergences_repaired, 0);
+}
