@@ -298,6 +298,11 @@ fn a_refusal_that_waits_for_a_dead_replica_is_no_divergence() {
 }
 
 #[test]
+fn the_simulated_operator_does_not_release_the_last_copy_after_a_crash() {
+    cluster_holds(&[441_431]);
+}
+
+#[test]
 fn a_removed_publisher_may_return_if_all_nodes_that_knew_have_crashed() {
     cluster_holds(&[1219, 51048]);
 }
