@@ -53,7 +53,7 @@ impl<'a> DigestChecker<'a> {
             {
                 continue;
             }
-            // The session counts a refused claim until it is told, which may take a whole outage.
+            // The session counts a refused claim until the refusal arrives, maybe after an outage.
             // A resync would store the claim regardless of the limit.
             if cluster
                 .owned(slot)

@@ -119,7 +119,7 @@ impl Ownership {
         self.unreplicated.len()
     }
 
-    /// Whether a session on this node has yet to be told that a change was refused.
+    /// Whether a refusal for a session on this node is still waiting for the replicas.
     pub(super) fn owes_refusal_to(&self, node: NodeId) -> bool {
         self.unreplicated.has_refusal_for(node)
     }
