@@ -188,6 +188,9 @@ fn voters_that_have_no_other_role_change_completely_or_not_at_all() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_single_role_nodes(1, 1);
     wait_until_settled(&nodes);
+    for meta in &nodes[..3] {
+        assert_eq!(raft_members(meta), 3, "the Raft status is up to date");
+    }
     let listed = http::get(nodes[0].addresses.meta, "/digest/data/node/query").json();
     let data = listed[HERE]["127.0.0.5"]["address"]
         .as_str()

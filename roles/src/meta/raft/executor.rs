@@ -37,7 +37,7 @@ use crate::meta::dialer::MetaDialer;
 const RAFT: LinkTopic = LinkTopic(1);
 /// The topic of the same requests if they are compressed.
 const COMPRESSED_RAFT: LinkTopic = LinkTopic(2);
-/// How often the Raft status is published.
+/// How often the Raft status is published while there are no events.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// The retry interval while the event mailbox is full.
 const MAILBOX_RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -301,9 +301,8 @@ impl RaftThread {
     async fn forward_events(self: Rc<Self>) {
         loop {
             let mut event = self.member.next_event().await;
-            if matches!(event, ConsensusEvent::Leadership(_)) {
-                self.handle.publish_status(self.member.status());
-            }
+            // The status must not be older than the cluster state that it is shown with.
+            self.handle.publish_status(self.member.status());
             while let Err(back) = self.handle.events.put(event) {
                 event = back;
                 rt::sleep(MAILBOX_RETRY_INTERVAL).await;

@@ -61,7 +61,8 @@ impl RaftStatus {
 impl<P: RaftPeers> RaftNode<P> {
     /// The current status of this node.
     pub fn status(&self) -> RaftStatus {
-        let (metrics, _) = &*self.metrics.borrow();
+        // `self.metrics` lags behind the events until `watch` has run.
+        let metrics = self.raft.metrics().borrow().clone();
         let last_contact_age = if metrics.state.is_leader() {
             self.quorum_acknowledgement_age()
         } else {
