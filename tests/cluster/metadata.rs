@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
 use rollcall_core::limits;
+use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::http::{self, Reply};
 use rollcall_tests::program::free_port;
@@ -177,6 +178,8 @@ fn stored_metadata_survives_a_crash_and_a_backup() {
 fn any_metadata_key_round_trips_between_nodes() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
+    // The instances of a service cannot be read while its slot moves.
+    wait_until_settled(&nodes);
     // An address has one home node, so the other two forward its requests.
     for (node, api) in nodes.iter().zip(APIS) {
         let (sent, returned) = nested(KEYS[0]);
