@@ -117,6 +117,7 @@ on_one_and_two_cores! {
         eventually("it is there", || host(&node)["metadata"]["a"] == "b");
         assert_eq!(ask(&node, "PUT", "?weight=2").body, "ok");
         eventually("it has changed", || host(&node)["weight"] == 2.0);
+        node.wait_for_journal();
         node.kill();
         node.restart();
         let back = host(&node);
