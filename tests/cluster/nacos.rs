@@ -48,14 +48,19 @@ on_one_and_two_cores! {
         let timeouts = "metadata=preserved.heart.beat.timeout%3D2000%2Cpreserved.ip.delete.timeout%3D8000";
         assert_eq!(beat(), UNKNOWN);
 
-        assert_eq!(ask("POST", &format!("?{timeouts}&")).body, "ok");
+        // A delayed test can miss the two seconds of health that each request gives.
+        eventually("it is registered as healthy", || {
+            assert_eq!(ask("POST", &format!("?{timeouts}&")).body, "ok");
+            (healthy("true"), healthy("false")) == (1, 1)
+        });
 
-        assert_eq!((healthy("true"), healthy("false")), (1, 1));
         cpu::release();
         eventually("it is unhealthy", || healthy("true") == 0);
         assert_eq!(healthy("false"), 1);
-        assert_eq!(beat(), HEARD);
-        eventually("it is healthy again", || healthy("true") == 1);
+        eventually("it is healthy again", || {
+            assert_eq!(beat(), HEARD);
+            healthy("true") == 1
+        });
         assert_eq!(ask("PUT", "?enabled=false&").body, "ok");
         eventually("it is off", || healthy("false") == 0);
         assert_eq!((beat(), healthy("false")), (HEARD.into(), 0));
