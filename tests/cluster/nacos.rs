@@ -17,6 +17,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
+use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, cpu, eventually, http};
 use serde_json::json;
 
@@ -196,6 +197,8 @@ const PORTS: std::ops::Range<u16> = 80..92;
 fn clients_without_a_connection_may_ask_any_node_also_while_one_is_gone() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
+    // No heartbeat is sent until all are registered, and moving slots delay each registration.
+    wait_until_settled(&nodes);
     let anyone = Anyone::of(&nodes);
     for port in PORTS {
         assert_eq!(anyone.ask("POST", "", port).body, "ok");
