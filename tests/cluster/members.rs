@@ -76,6 +76,19 @@ fn all_well(node: &Rollcall) {
     });
 }
 
+/// Waits until the settings file has all changes that the node has applied. A cluster node saves in
+/// the background, one write at a time, so the second marker shows that the first write has ended.
+fn wait_until_saved(node: &Rollcall) {
+    let file = node.data_dir().join("operators.redb");
+    for marker in ["first-marker", "second-marker"] {
+        node.put_config(marker, 1, marker);
+        eventually("the marker is in the file", || {
+            let bytes = std::fs::read(&file).expect("the settings file");
+            String::from_utf8_lossy(&bytes).contains(marker)
+        });
+    }
+}
+
 #[test]
 fn what_operators_set_at_one_node_acts_at_every_other() {
     let cluster = Cluster::new();
@@ -248,6 +261,7 @@ fn what_operators_set_on_a_node_alone_becomes_what_its_cluster_holds() {
     eventually("the node that was alone knows", || {
         value(&nodes[1], "kept") == "new"
     });
+    wait_until_saved(&nodes[1]);
     drop(nodes);
     let again = Rollcall::on(Options::cores(1), &cluster.data_dir(1));
     assert_eq!(value(&again, "kept"), "new");
