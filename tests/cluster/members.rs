@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
+use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::program::{binary, freeze, signal};
 use rollcall_tests::{
     CLOSE_TIMEOUT, Cluster, Options, Registration, Rollcall, Text, eventually, http, timing,
@@ -95,7 +96,7 @@ fn what_operators_set_at_one_node_acts_at_every_other() {
     let mut nodes = start(&cluster);
     // This node is not in the meta list, so it follows the replicated state and forwards commands.
     nodes.push(Rollcall::with(cluster.non_meta_options("guest")));
-    all_in_step(&nodes);
+    wait_until_settled(&nodes);
     let service = Registration::new("service", "pub");
     let wanted = Registration::new("service", "sub");
     let (mut publisher, mut subscriber) = (nodes[2].client(), nodes[2].client());
@@ -107,13 +108,15 @@ fn what_operators_set_at_one_node_acts_at_every_other() {
     subscriber.list_of(&["one"]);
 
     nodes[3].put_config("limits", 7, "500");
+    assert_eq!(configured.config().value, Some(Text::from("500")));
     nodes[3].stop_pushes(true);
 
-    assert_eq!(configured.config().value, Some(Text::from("500")));
     for node in &nodes {
         eventually("no node pushes", || push_switch(node) == STOPPED);
         assert_eq!(value(node, "limits"), "500");
     }
+    // The cores answer after they have applied the switch.
+    nodes[2].counts();
     publisher.register_ok(&service.version(2).publish(Some(&[Text::from("two")])));
     subscriber.heartbeat();
     assert!(
