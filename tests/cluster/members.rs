@@ -1,6 +1,7 @@
 //! Operator settings are replicated: every node returns the same ones, they survive node failures,
 //! and a standalone node brings its own into a cluster.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
@@ -60,7 +61,12 @@ fn start(cluster: &Cluster) -> Vec<Rollcall> {
 
 fn leader(nodes: &[Rollcall]) -> usize {
     let leads = |node: &Rollcall| node.metric("rollcall_raft_leads") == 1;
-    nodes.iter().position(leads).expect("somebody leads")
+    let found = Cell::new(None);
+    eventually("somebody leads", || {
+        found.set(nodes.iter().position(leads));
+        found.get().is_some()
+    });
+    found.get().expect("it was just found")
 }
 
 fn status(node: &Rollcall, more: &[&str]) -> Output {
