@@ -61,7 +61,8 @@ fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
         told.ends_with("n2 is drained and can be stopped permanently\n"),
         "{told}"
     );
-    assert_eq!(held(&nodes[1], "n2"), (0, 0));
+    assert_eq!(held(&nodes[0], "n2"), (0, 0));
+    eventually("another node knows", || held(&nodes[1], "n2") == (0, 0));
     // The drained state survives a restart. Only an operator can cancel it.
     nodes[2].stop();
     nodes[2].restart();
@@ -144,11 +145,19 @@ fn a_change_is_followed_from_the_client_that_publishes_to_the_one_that_is_pushed
     publisher.publish_all(&service, "first", 2, "after");
     let shown = subscriber.lists_until(&service, &["after"]);
     let version = shown.last().expect("it was shown").version;
-    let acknowledged = |line: &serde_json::Value| {
-        line["step"] == "acknowledged" && line["version"].as_i64() == Some(version)
-    };
-    eventually("the push is acknowledged", || {
-        nodes[1].logged("change traced").iter().any(acknowledged)
+    for (node, step) in [(&nodes[2], "changed"), (&nodes[1], "acknowledged")] {
+        eventually("the node has logged its last step", || {
+            let told = node.logged("change traced");
+            told.iter()
+                .any(|line| line["step"] == step && line["version"] == version)
+        });
+    }
+    eventually("both registrations are logged", || {
+        let told = nodes[0].logged("change traced");
+        told.iter()
+            .filter(|line| line["step"] == "published")
+            .count()
+            >= 2
     });
 
     let mut steps = Vec::new();
