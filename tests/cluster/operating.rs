@@ -14,7 +14,7 @@ use rollcall_tests::cluster_checks::{
 };
 
 /// Runs an admin command through this node. Returns its standard output, or its standard error on
-/// failure. Retries while there is no Raft leader, as an operator would.
+/// failure. Retries if the Raft leader is missing or lost, as an operator would.
 fn tell(node: &Rollcall, words: &str) -> Result<String, String> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
@@ -27,7 +27,8 @@ fn tell(node: &Rollcall, words: &str) -> Result<String, String> {
             return Ok(text(told.stdout));
         }
         let why = text(told.stderr);
-        if !why.contains("no Raft leader") || Instant::now() > deadline {
+        let is_election = why.contains("no Raft leader") || why.contains("Raft leader was lost");
+        if !is_election || Instant::now() > deadline {
             return Err(why);
         }
     }
