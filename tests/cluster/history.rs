@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Output};
 
 use rollcall_tests::access::{Key, run_access_ok};
+use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::health::wait_until_healthy;
 use rollcall_tests::heartbeats::Heartbeats;
@@ -211,6 +212,7 @@ fn check_permissions(node: &Rollcall) {
 fn the_history_outlives_an_owner_and_any_node_shows_acknowledgements() {
     let cluster = Cluster::new().set("data.protect_ms", 0);
     let mut nodes = cluster.start_all_with_nacos();
+    wait_until_settled(&nodes);
     wait_until_healthy(&nodes);
     // With this many, each node owns some.
     let services: Vec<_> = (0..12).map(|number| format!("s{number}")).collect();
