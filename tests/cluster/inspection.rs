@@ -128,6 +128,7 @@ fn searches_cover_all_nodes_groups_namespaces_and_protocols() {
 fn a_dead_node_stays_in_the_tables_of_a_restarted_node_until_it_is_forgotten() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
+    wait_until_settled(&nodes);
     let options = cluster.non_meta_options("guest");
     let mut guest = Rollcall::with(options.set("node.roles", "session"));
     let refused = run(&nodes[0], "forget n1").expect_err("it runs");
