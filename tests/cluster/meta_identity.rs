@@ -223,6 +223,9 @@ fn two_wiped_meta_nodes_wait_and_log_the_remedy_and_join_after_it() {
         });
         assert!(node.logged("bootstrapping a new cluster").is_empty());
     }
+    eventually("the survivor knows no leader", || {
+        view(&nodes[survivor])["leader"].is_null()
+    });
     assert!(succeeds(&nodes[survivor], &["meta", "recover", "--yes"]));
     for node in wiped.map(|index| &nodes[index]) {
         eventually("it is ready", || !node.logged("ready").is_empty());
