@@ -84,7 +84,10 @@ fn a_meta_node_moves_with_only_its_own_list_updated_and_nobody_dials_its_old_add
     assert_eq!(view(&nodes[2])["node"], id);
     cpu::release();
     eventually("nobody dials the old address", || {
-        let listener = TcpListener::bind(old).expect("its node has left");
+        // A process that another test is starting may still hold the previous listener.
+        let Ok(listener) = TcpListener::bind(old) else {
+            return false;
+        };
         listener.set_nonblocking(true).expect("a socket");
         thread::sleep(limits::LINK_RETRY_MAX + Duration::from_millis(500));
         listener.accept().is_err()
