@@ -20,8 +20,8 @@ struct SlowProxy {
 
 impl SlowProxy {
     fn to(destination: SocketAddr) -> Self {
-        let address = free_port(Ipv4Addr::new(127, 0, 0, 6));
-        let listener = TcpListener::bind(address).expect("a free port");
+        let listener = TcpListener::bind((destination.ip(), 0)).expect("a free port");
+        let address = listener.local_addr().expect("a bound socket");
         let [rate, unlimited] = [(); 2].map(|()| Arc::new(AtomicU32::new(u32::MAX)));
         let limited = Arc::clone(&rate);
         std::thread::spawn(move || {
