@@ -32,10 +32,11 @@ on_one_and_two_cores! {
             subscriber.list_until(|list| list.strings().len() == PAIRS / 10);
         }
 
-        node.terminate();
-
         let started = Instant::now();
         let ends: Vec<_> = subscribers.into_iter().chain(publishers).map(closed_without_a_push).collect();
+
+        node.terminate();
+
         let ends: Vec<_> = ends.into_iter().map(|end| end.join().expect("no push, and a close in time")).collect();
         let first = ends.iter().min().expect("there are some").duration_since(started);
         let last = ends.iter().max().expect("there are some").duration_since(started);
