@@ -190,11 +190,12 @@ fn the_last_node_serves_http_clients_and_checks_persistent_instances() {
         hosts.and_then(|hosts| hosts.as_array().map(Vec::len))
     };
     // Enough instances that every node is the home of some.
-    let listen = |_| TcpListener::bind("127.0.0.1:0").expect("a free port");
+    // On 127.0.0.1, another test could get a port that this one has closed.
+    let listen = |_| TcpListener::bind("127.0.0.17:0").expect("a free port");
     let mut backends: Vec<_> = (0..12).map(listen).collect();
     for backend in &backends {
         let port = backend.local_addr().expect("a bound socket").port();
-        let instance = format!("serviceName=stored&ip=127.0.0.1&port={port}&ephemeral=false");
+        let instance = format!("serviceName=stored&ip=127.0.0.17&port={port}&ephemeral=false");
         eventually("it is stored", || {
             send("POST", &format!("/nacos/v1/ns/instance?{instance}")).body == "ok"
         });
