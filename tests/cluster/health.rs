@@ -51,10 +51,12 @@ fn a_node_with_a_stalled_core_leaves_the_cluster_until_the_core_resumes() {
         assert!(is_ready(node) && !named_servers(node).contains(&bolt));
         let for_nacos = http::get(node.nacos(), "/nacos/serverlist").body;
         assert_eq!(for_nacos.lines().count(), 2, "{for_nacos}");
-        let unready = node.metric("rollcall_cluster_unhealthy_nodes{state=\"unready\"}");
-        assert_eq!(unready, 1);
-        let text = status(node).text;
-        assert!(!text.contains("is down"), "{text}");
+        // A new leader knows the reason only after the node's next report.
+        eventually("one node is unready, and none is down", || {
+            let unready = node.metric("rollcall_cluster_unhealthy_nodes{state=\"unready\"}");
+            let text = status(node).text;
+            unready == 1 && text.contains(&label) && !text.contains("is down")
+        });
     }
     first.publish_all(&services(), "first", 2, "meanwhile");
     assert_all_receive(&mut watching, &["meanwhile", "second"]);
