@@ -245,11 +245,14 @@ on_one_and_two_cores! {
         }
 
         for client in Rust::both(&at(&node).patience(Duration::from_secs(2))) {
-            let refused = client.publish("orders", &["10.0.0.66:80"]).err().expect("refused");
-            let Error::NotTaken { why, .. } = &refused else {
-                panic!("{refused}");
-            };
-            assert!(why.contains("key"), "{refused}");
+            // The call may time out before the node's refusal arrives.
+            eventually("the error names the missing key", || {
+                let refused = client.publish("orders", &["10.0.0.66:80"]).err().expect("refused");
+                let Error::NotTaken { why, .. } = &refused else {
+                    panic!("{refused}");
+                };
+                why.contains("key")
+            });
         }
     }
 
