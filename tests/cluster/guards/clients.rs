@@ -331,7 +331,9 @@ impl Client {
             login.unwrap_or_default()
         );
         let form = match action {
-            Action::Publish | Action::PublishDisabled => format!("metadata=note%3D{note}"),
+            Action::Publish | Action::PublishDisabled => {
+                format!("metadata=note%3D{note}%2C{LONG_TIMERS}")
+            }
             _ => String::new(),
         };
         let headers = "Content-Type: application/x-www-form-urlencoded\r\n";
@@ -422,6 +424,9 @@ impl Client {
 }
 
 const DNS_REFUSED: u8 = 5;
+/// Metadata that keeps a Nacos HTTP instance healthy for a whole test without heartbeats.
+const LONG_TIMERS: &str =
+    "preserved.heart.beat.timeout%3D600000%2Cpreserved.ip.delete.timeout%3D600000";
 
 fn outcome(is_accepted: bool, text: String) -> Outcome {
     if is_accepted { Ok(text) } else { Err(text) }
