@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::program::{Addresses, binary, signal};
 use rollcall_tests::text::Text;
 use rollcall_tests::{
@@ -67,6 +68,8 @@ on_one_and_two_cores! {
 fn any_node_of_a_cluster_tells_what_changes_anywhere_and_how_busy_the_others_are() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all();
+    // The recent changes of a service do not move with its slot.
+    wait_until_settled(&nodes);
     let mut client = nodes[0].client();
     let mut other = nodes[1].client();
     other.register_ok(&Registration::new("shop", "sees").subscribe("global"));
