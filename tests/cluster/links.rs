@@ -78,6 +78,10 @@ fn three_nodes_find_each_other_and_again_after_a_kill() {
     let cluster = Cluster::new();
     let mut nodes = all(&cluster);
     let before = told(&nodes[1])["node"].clone();
+    // Only a link that was up counts as a reconnect.
+    eventually("the links for Raft and data are up", || {
+        dialed(&nodes[0], "n1") == 3
+    });
 
     nodes[1].kill();
     for node in [&nodes[0], &nodes[2]] {
