@@ -3,7 +3,7 @@
 
 use rollcall_tests::bystander::Bystander;
 use rollcall_tests::frame::{Frame, FrameKind, Layout};
-use rollcall_tests::{CLOSE_TIMEOUT, Registration, Rollcall};
+use rollcall_tests::{CLOSE_TIMEOUT, Registration, Rollcall, eventually};
 
 const SERVER_EXCEPTION: u16 = 2;
 const DESERIALIZE_EXCEPTION: u16 = 0x12;
@@ -253,9 +253,10 @@ fn a_client_that_announces_too_much_costs_one_line_and_little_else() {
     }
     let ticks = node.cpu_ticks() - before;
 
-    let told = node.logged(
-        "invalid frame; closing the connection (repeats from this address are counted, not logged)",
-    );
+    let message =
+        "invalid frame; closing the connection (repeats from this address are counted, not logged)";
+    eventually("it is logged", || !node.logged(message).is_empty());
+    let told = node.logged(message);
     assert_eq!(told.len(), 1, "{told:?}");
     let line = told[0].to_string();
     assert!(

@@ -170,7 +170,7 @@ fn strangers_are_refused_counted_and_told_of_and_the_links_of_the_others_stay() 
         "frame of",
         "handshake timed out",
     ] {
-        assert!(says(node, "peer link refused", why), "{why}");
+        eventually(why, || says(node, "peer link refused", why));
     }
     eventually("both strangers know why", || {
         let on = "peer link refused; retrying";
@@ -201,11 +201,10 @@ fn a_node_that_runs_no_meta_is_a_peer_and_one_with_a_copied_data_directory_is_no
     eventually("the twin is refused", || {
         (0..3).all(|node| refused(&nodes[node], "us", "twin") >= 1)
     });
-    assert!(says(
-        &nodes[2],
-        "peer link refused",
-        "a copy of the other's data directory"
-    ));
+    eventually("the log says why", || {
+        let why = "a copy of the other's data directory";
+        says(&nodes[2], "peer link refused", why)
+    });
     // Each time the duplicate node connects, it briefly has a link until the peer's refusal
     // arrives.
     eventually("the twin has no link", || links(&twin).is_empty());
