@@ -1,6 +1,7 @@
 //! Load and limits: load never causes a registration to be refused, and a request over a limit gets
 //! an explicit error.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Write};
 use std::net::SocketAddr;
@@ -164,7 +165,9 @@ fn no_call_succeeds_on_a_nacos_connection_that_a_limit_refuses() {
     let options = options.set("session.connections_per_app_max", 3);
     let node = Rollcall::with(options.set("session.connections_max", 5));
     let admitted = |app, port| {
-        let mut client = NacosGrpcClient::connect_as(node.nacos_grpc(), app);
+        let mut client = NacosGrpcClient::try_connect(node.nacos_grpc())?;
+        client.open_stream();
+        client.set_up(app);
         let response = client.call("InstanceRequest", &registration(port));
         (response["success"] == true).then_some(client)
     };
@@ -198,7 +201,14 @@ fn no_call_succeeds_on_a_nacos_connection_that_a_limit_refuses() {
         true
     );
 
-    let _others = [5, 6].map(|port| admitted("pay", port).expect("there is room"));
+    // A refused connection counts toward the total until its core has released the socket.
+    let _others = [5, 6].map(|port| {
+        let kept = OnceCell::new();
+        eventually("there is room", || {
+            admitted("pay", port).is_some_and(|client| kept.set(client).is_ok())
+        });
+        kept
+    });
     assert!(
         [node.nacos_grpc(), node.nacos()]
             .into_iter()
