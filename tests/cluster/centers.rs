@@ -82,6 +82,7 @@ on_one_and_two_cores! {
         name(&east, "south", &[south.addresses.bolt]);
         subscriber.sees("south", &["in south"]);
 
+        west.wait_for_journal();
         west.kill();
 
         let health = || http::get(east.addresses.meta, "/readyz").body;

@@ -124,6 +124,7 @@ on_one_and_two_cores! {
         let line = node.logged("admin change").remove(0);
         assert_eq!((&line["met"], &line["asked"]), (&1.into(), &"ips=127.0.0.1&app=pay".into()), "{line}");
 
+        node.wait_for_journal();
         node.kill();
         node.restart();
 

@@ -112,6 +112,7 @@ fn nodes_that_were_all_killed_show_nobody_less_in_whatever_order_they_are_back()
         let mut watching = subscribers(&nodes);
         assert_all_receive(&mut watching, &all);
 
+        nodes.iter().for_each(Rollcall::wait_for_journal);
         nodes.iter_mut().for_each(Rollcall::kill);
         drop((publishers, watching));
         let (first, last) = (order[0].min(order[1]), order[0].max(order[1]));
@@ -149,6 +150,7 @@ fn what_a_node_was_given_twice_is_there_after_all_were_killed() {
     wait_until_settled(&nodes);
     assert_all_receive(&mut subscribers(&nodes), &["quiet"]);
 
+    nodes.iter().for_each(Rollcall::wait_for_journal);
     nodes.iter_mut().for_each(Rollcall::kill);
     drop(quiet);
     std::thread::scope(|scope| {
