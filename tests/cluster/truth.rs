@@ -177,10 +177,12 @@ fn nodes_that_have_one_role_each_show_one_truth() {
     assert_all_receive(&mut watching, &["first", "second"]);
     nodes.iter().for_each(tells_of_the_whole_cluster);
 
-    nodes[3].kill();
+    drop(nodes.remove(3));
     first.publish_all(&services(), "first", 2, "after");
     assert_all_receive(&mut watching, &["after", "second"]);
 
+    // A change of the slot table cannot finish without the meta nodes.
+    wait_until_settled(&nodes);
     nodes[..3].iter_mut().for_each(Rollcall::kill);
     first.publish_all(&services(), "first", 3, "without meta");
     assert_all_receive(&mut watching, &["without meta", "second"]);
