@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::{
     Certificates, Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http,
 };
@@ -162,6 +163,8 @@ fn a_center_of_the_configuration_is_followed_wherever_its_servers_go_until_opera
 {
     let west = Cluster::new().set("node.data_center", "west");
     let mut nodes = west.start_all();
+    // The first server list must name more than the node that is killed.
+    wait_until_settled(&nodes);
     let tells = nodes[0].addresses.session;
     let options = Options::cores(1).set("node.data_center", "east");
     let mut east =
