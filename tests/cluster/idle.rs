@@ -5,15 +5,15 @@ use rollcall_tests::{CLOSE_TIMEOUT, Options, Registration, Rollcall, cpu};
 
 on_one_and_two_cores! {
     fn a_silent_connection_is_closed_and_what_it_owned_goes(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).set("session.idle_close_ms", 2_000));
-        let mut silent = node.client();
+        let node = Rollcall::with(Options::cores(cores).set("session.idle_close_ms", 4_000));
         let mut lively = node.client();
+        let heartbeats = Heartbeats::start(&lively);
         lively.register_ok(&Registration::new("silence", "s").subscribe("zone"));
         lively.list();
+        let mut silent = node.client();
         silent.register_ok(&Registration::new("silence", "p").publish(Some(&["value".into()])));
         lively.list_of(&["value"]);
 
-        let heartbeats = Heartbeats::start(&lively);
         cpu::release();
         silent.until_closed(CLOSE_TIMEOUT);
 

@@ -38,8 +38,10 @@ on_one_and_two_cores! {
         let mut stream = SseStream::subscribe(node.nacos(), SHOP);
         stream.next();
 
-        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=1").status, 200);
+        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=600").status, 200);
         assert_eq!(stream.next(), ["10.0.0.1:80"]);
+        // The short time starts only now, or the arrival and the removal could merge into one push.
+        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=1").status, 200);
 
         assert_eq!(stream.next(), [""; 0]);
         assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=0").status, 400);

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use rollcall_tests::{List, Options, RawClient, Registration, Rollcall, Text, eventually};
+use rollcall_tests::{List, Options, RawClient, Registration, Rollcall, Text, cpu, eventually};
+
+/// Long enough for clients to come back on a busy host.
+const GRACE: Duration = Duration::from_secs(10);
 
 fn services(count: usize) -> Vec<String> {
     (0..count)
@@ -147,8 +150,7 @@ on_one_and_two_cores! {
     }
 
     fn who_died_while_the_node_was_away_leaves_each_list_in_one_push_after_the_grace(cores: usize) {
-        let grace = Duration::from_secs(3);
-        let mut node = Rollcall::with(Options::cores(cores).set("data.return_grace_ms", grace.as_millis()));
+        let mut node = Rollcall::with(Options::cores(cores).set("data.return_grace_ms", GRACE.as_millis()));
         let services = services(20);
         let everybody = ["a", "b", "dies"];
         let publishers = everybody.map(|name| publisher(&node, &services, name));
@@ -167,8 +169,9 @@ on_one_and_two_cores! {
         assert_eq!(node.metric("rollcall_publishers_awaiting"), 60);
         let _publishers = ["a", "b"].map(|name| publisher(&node, &services, name));
         eventually("only one of three is awaited", || node.metric("rollcall_publishers_awaiting") <= 20);
+        cpu::release();
         let lists = subscriber.lists_until(&services, &["a", "b"]);
-        assert!(began.elapsed() >= grace, "gone after {:?}", began.elapsed());
+        assert!(began.elapsed() >= GRACE, "gone after {:?}", began.elapsed());
         assert_whole(&lists, services.len(), &before);
         subscriber.heartbeat();
         assert_eq!(subscriber.take_received_lists(), []);
@@ -178,7 +181,7 @@ on_one_and_two_cores! {
     fn who_comes_back_counting_from_one_again_stays_listed(cores: usize) {
         // Simulate an application that goes down with the node and reuses its registration ID after
         // its own restart.
-        let mut node = Rollcall::with(Options::cores(cores).set("data.return_grace_ms", 2_000));
+        let mut node = Rollcall::with(Options::cores(cores).set("data.return_grace_ms", GRACE.as_millis()));
         let services = services(2);
         let mut publisher = node.client();
         publisher.publish_all(&services, "a", 5, "before");
@@ -191,6 +194,7 @@ on_one_and_two_cores! {
         let mut observer = subscriber(&node, &services);
         let mut publisher = node.client();
         publisher.publish_all(&services[..1], "a", 1, "after");
+        cpu::release();
 
         // The removal of the other service's publisher shows that the grace period is over.
         observer.lists_until(&services[1..], &[]);
