@@ -184,5 +184,7 @@ fn what_is_said_to_one_node_of_a_cluster_is_read_at_another() {
         put(nodes[0].nacos(), "10.0.0.1:80", "").status == 200
     });
 
-    assert_eq!(stream.next(), ["10.0.0.1:80"]);
+    // A slot that moves may give the empty list a new version first.
+    while stream.next().is_empty() {}
+    assert_eq!(stream.values, ["10.0.0.1:80"]);
 }
