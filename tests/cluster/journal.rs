@@ -309,8 +309,11 @@ on_one_and_two_cores! {
     fn a_data_directory_is_for_its_user_only(cores: usize) {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let data_dir = folder.path().join("data");
-        let node = Rollcall::on(Options::cores(cores), &data_dir);
+        let mut node = Rollcall::on(Options::cores(cores), &data_dir);
         node.client().publish_all(&["service".to_owned()], "a", 1, "a");
+        // A running node renames files.
+        node.wait_for_journal();
+        node.kill();
 
         let mut folders = vec![data_dir];
         while let Some(folder) = folders.pop() {
@@ -411,7 +414,8 @@ on_one_and_two_cores! {
         observer.heartbeat();
         assert_eq!(observer.take_received_lists(), [], "the disk may hold less than subscribers do");
 
-        node.client().publish_all(&services, "a", 2, "after");
+        let mut publisher = node.client();
+        publisher.publish_all(&services, "a", 2, "after");
 
         let list = observer.list();
         assert_eq!(list.strings(), ["after"]);
