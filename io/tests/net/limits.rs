@@ -34,10 +34,12 @@ fn a_reader_that_takes_nothing_is_bounded_and_cut(kind: TransportKind) {
     let request = frame(&[b'r'; 10_000]);
 
     client.set_nonblocking(true).expect("an open socket");
-    let mut owed_most = 0;
+    let (mut owed_most, mut offset) = (0, 0);
     let ended_by = loop {
         // The server stops reading when its output queue is full, so these writes eventually block.
-        while client.write(&request).is_ok() {}
+        while let Ok(written) = client.write(&request[offset..]) {
+            offset = (offset + written) % request.len();
+        }
         let facts = server.query(0, move |net, _| net.snapshot(id));
         owed_most = owed_most.max(facts.map_or(0, |facts| facts.unsent_bytes));
         let ended = server.seen.try_iter().find_map(|seen| match seen {
@@ -231,9 +233,9 @@ fn a_connection_beyond_the_limit_is_refused_and_counted(kind: TransportKind) {
     server.opened();
     server.opened();
 
-    let mut refused = server.connect();
+    let refused = server.try_connect().and_then(|mut it| it.read(&mut [0; 1]));
 
-    let error = refused.read(&mut [0; 1]).expect_err("a reset");
+    let error = refused.expect_err("a reset");
     assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     assert_eq!(
         server.query(0, |net, _| (net.connections(), net.traffic().refused)),
@@ -263,7 +265,10 @@ fn a_full_core_accepts_again_when_a_connection_ends(kind: TransportKind) {
     // served.
     let (mut waiting, refused_before) = loop {
         let before = refused();
-        let mut client = server.connect();
+        let Ok(mut client) = server.try_connect() else {
+            assert!(refused() > before, "only a refusal fails a connect");
+            continue;
+        };
         let write_result = client.write_all(&frame(b"patient"));
         if write_result.is_ok() && [refused(), refused()] == [before; 2] {
             break (client, before);

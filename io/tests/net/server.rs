@@ -1,6 +1,6 @@
 //! The test server: cores that run the real event loop around a scripted service.
 
-use std::io::Read;
+use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -260,15 +260,16 @@ impl TestNetServer {
     }
 
     pub(crate) fn connect(&self) -> TcpStream {
-        let stream = TcpStream::connect(self.address).expect("a listener");
-        stream
-            .set_read_timeout(Some(TIMEOUT))
-            .expect("a valid time-out");
-        stream
-            .set_write_timeout(Some(TIMEOUT))
-            .expect("a valid time-out");
-        stream.set_nodelay(true).expect("a TCP socket");
-        stream
+        self.try_connect().expect("a listener")
+    }
+
+    /// Connects to a server whose reset may arrive before this returns.
+    pub(crate) fn try_connect(&self) -> io::Result<TcpStream> {
+        let stream = TcpStream::connect(self.address)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
+        stream.set_nodelay(true)?;
+        Ok(stream)
     }
 
     /// Connects a client with a small receive buffer.
