@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rollcall_io::net::{CloseReason, NetOptions, SocketEndedBy, TransportKind};
 
 use crate::over_both_transports;
-use crate::server::{ScriptedReply, Seen, TIMEOUT, TestNetServer, frame, receive};
+use crate::server::{SHORT_TIMER, ScriptedReply, Seen, TIMEOUT, TestNetServer, frame, receive};
 
 over_both_transports!(
     a_silent_connection_is_closed_and_a_talking_one_is_not,
@@ -29,13 +29,14 @@ over_both_transports!(
 
 fn a_silent_connection_is_closed_and_a_talking_one_is_not(kind: TransportKind) {
     let settings = NetOptions {
-        idle_close: Duration::from_millis(600),
+        idle_close: SHORT_TIMER,
         ..NetOptions::default()
     };
+    // A timer counts from the start of the core's turn, which may precede the connect.
+    let started = Instant::now();
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut talking = server.connect();
     let talking_id = server.opened();
-    let started = Instant::now();
     let mut silent = server.connect();
     let silent_id = server.opened();
 
@@ -51,7 +52,7 @@ fn a_silent_connection_is_closed_and_a_talking_one_is_not(kind: TransportKind) {
 
     assert_eq!(closed, Some((silent_id, SocketEndedBy::Silent)));
     assert!(
-        started.elapsed() >= Duration::from_millis(590),
+        started.elapsed() >= SHORT_TIMER.saturating_sub(Duration::from_millis(10)),
         "{:?}",
         started.elapsed()
     );
@@ -68,9 +69,9 @@ fn an_incomplete_frame_times_out(kind: TransportKind) {
         frame_deadline: Duration::from_millis(200),
         ..NetOptions::default()
     };
+    let started = Instant::now();
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
     let mut client = server.connect();
-    let started = Instant::now();
 
     client.write_all(&frame(&[0; 1_000])[..500]).expect("room");
 
@@ -82,10 +83,9 @@ fn an_incomplete_frame_times_out(kind: TransportKind) {
 }
 
 fn a_paused_connection_is_not_late_with_its_frame(kind: TransportKind) {
-    let short = Duration::from_millis(600);
     let settings = NetOptions {
-        frame_deadline: short,
-        idle_close: short,
+        frame_deadline: SHORT_TIMER,
+        idle_close: SHORT_TIMER,
         ..NetOptions::default()
     };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Pause, &settings);

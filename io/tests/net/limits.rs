@@ -2,12 +2,11 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
-use std::time::Duration;
 
 use rollcall_io::net::{CloseReason, ConnectionLimits, NetOptions, SocketEndedBy, TransportKind};
 
 use crate::over_both_transports;
-use crate::server::{ScriptedReply, Seen, TestNetServer, frame, receive};
+use crate::server::{SHORT_TIMER, ScriptedReply, Seen, TestNetServer, frame, receive};
 
 over_both_transports!(
     an_ipv4_client_of_a_listener_for_both_has_an_ipv4_address,
@@ -24,7 +23,7 @@ over_both_transports!(
 
 fn a_reader_that_takes_nothing_is_bounded_and_cut(kind: TransportKind) {
     let settings = NetOptions {
-        write_stall_max: Duration::from_millis(500),
+        write_stall_max: SHORT_TIMER,
         unsent_bytes_max: 64 << 10,
         ..NetOptions::default()
     };

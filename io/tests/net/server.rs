@@ -23,6 +23,8 @@ use socket2::{Domain, Socket, Type};
 
 /// How long a test waits for what must happen.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
+/// A timer that a test lets expire, but that must outlast a delay of the test's thread.
+pub(crate) const SHORT_TIMER: Duration = Duration::from_secs(3);
 /// Longest payload of the tests' frames.
 const PAYLOAD_MAX: usize = 16 << 20;
 

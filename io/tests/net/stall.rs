@@ -9,7 +9,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::net::{NetOptions, SocketEndedBy, TransportKind};
 
 use crate::over_both_transports;
-use crate::server::{ScriptedReply, Seen, TIMEOUT, TestNetServer, frame, receive};
+use crate::server::{SHORT_TIMER, ScriptedReply, Seen, TIMEOUT, TestNetServer, frame, receive};
 
 over_both_transports!(
     a_reconnect_is_read_before_the_old_connection_closes,
@@ -126,8 +126,8 @@ fn deferred_closes_are_handled_at_once_when_the_table_is_full(kind: TransportKin
 
 fn a_stall_restarts_the_timers(kind: TransportKind) {
     let settings = NetOptions {
-        idle_close: Duration::from_millis(600),
-        frame_deadline: Duration::from_millis(600),
+        idle_close: SHORT_TIMER,
+        frame_deadline: SHORT_TIMER,
         ..NetOptions::default()
     };
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &settings);
@@ -138,7 +138,7 @@ fn a_stall_restarts_the_timers(kind: TransportKind) {
     server.wait_until(0, |net| net.partial_bytes() > 0);
 
     let stall = StalledCore::of(&server);
-    std::thread::park_timeout(Duration::from_millis(700));
+    std::thread::park_timeout(SHORT_TIMER + Duration::from_millis(100));
     stall.end();
     server.wait_until(0, |_| true);
 
