@@ -216,6 +216,7 @@ fn always_finds_a_provider(kind: ClientKind) {
     let mut consumer = SimClient::connected_to(kind, &node);
     consumer.subscribe("echo", "echo", "");
     consumer.wait_for_call("echo", &first_at);
+    node.wait_for_journal();
 
     node.kill();
     node.restart();

@@ -58,7 +58,10 @@ on_one_and_two_cores! {
     }
 
     fn clients_survive_a_crash(cores: usize) {
-        survives(cores, Rollcall::kill);
+        survives(cores, |node| {
+            node.wait_for_journal();
+            node.kill();
+        });
     }
 
     fn a_configuration_value_is_told_again_after_the_clients_come_back(cores: usize) {

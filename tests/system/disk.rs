@@ -268,6 +268,7 @@ on_one_and_two_cores! {
         heals(&node);
         // Both the changes made while the disk was full and later ones survive a crash.
         let shown = pass(6, &mut publisher, &mut observer);
+        node.wait_for_journal();
         survives_a_crash(&mut node, 6, &shown);
     }
 
@@ -307,6 +308,7 @@ on_one_and_two_cores! {
         disk.behind.make_room();
         heals(&node);
         let (round, shown) = pass();
+        node.wait_for_journal();
         node.kill();
         disk.remount();
         node.restart();
@@ -359,6 +361,7 @@ on_one_and_two_cores! {
 
         heals(&node);
         let (round, shown) = pass();
+        node.wait_for_journal();
         survives_a_crash(&mut node, round, &shown);
     }
 
@@ -367,6 +370,7 @@ on_one_and_two_cores! {
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut before) = (node.client(), observer(&node));
         let shown = pass(1, &mut publisher, &mut before);
+        node.wait_for_journal();
 
         node.kill();
         disk.fill();

@@ -24,6 +24,10 @@ fn the_unit_serves_when_it_is_started_comes_back_and_ends_in_order() {
     assert_eq!(host.property("StatusText"), "serving");
     host.systemctl("reload rollcall").expect("it goes on");
     publisher.heartbeat();
+    eventually("the journal is written", || {
+        let metrics = http::get(META, "/metrics").body;
+        metrics.contains("\nrollcall_journal_bytes{of=\"pending\"} 0\n")
+    });
 
     host.systemctl("kill --kill-who=main --signal=KILL rollcall")
         .expect("it is there");
