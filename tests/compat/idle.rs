@@ -53,13 +53,13 @@ on_one_and_two_cores! {
     fn a_frozen_publisher_leaves_with_the_idle_close(cores: usize) {
         let node = Rollcall::with(Options::cores(cores).set("session.idle_close_ms", 3_000));
         let mut observer = node.client();
+        let heartbeats = Heartbeats::start(&observer);
         observer.register_ok(&Registration::new("frozen", "s").subscribe("zone"));
         observer.list();
         let mut publisher = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
         publisher.publish("service", "frozen", &["value".into()]);
         observer.list_of(&["value"]);
 
-        let heartbeats = Heartbeats::start(&observer);
         publisher.freeze();
         assert!(observer.list().zones.is_empty());
         publisher.thaw();
