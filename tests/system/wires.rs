@@ -56,6 +56,14 @@ impl Site {
     }
 }
 
+/// Waits until these nodes serve exactly these strings. A node keeps the lists of earlier
+/// subscribers, and a change may reach those after its response.
+fn wait_until_served(nodes: &[Rollcall], strings: &[&str]) {
+    for subscriber in &mut subscribers(nodes) {
+        subscriber.lists_until(&services(), strings);
+    }
+}
+
 /// Applies a fault to the node `lost` and later removes it. Asserts that every change reaches the
 /// reachable subscribers and that no list is shorter.
 fn nobody_notices(site: &Site, lost: usize, happens: impl Fn(&Network), ends: impl Fn(&Network)) {
@@ -66,6 +74,9 @@ fn nobody_notices(site: &Site, lost: usize, happens: impl Fn(&Network), ends: im
     let mut changing = publisher(&site.nodes[near[0]], &first);
     let others = [(near[1], &second), (lost, &far)];
     let others = others.map(|(node, name)| publisher(&site.nodes[node], name));
+    for &node in &near {
+        wait_until_served(&site.nodes[node..=node], &[&first, &second, &far]);
+    }
     let mut watching: Vec<RawClient> = near
         .iter()
         .flat_map(|&node| subscribers(&site.nodes[node..=node]))
@@ -126,6 +137,7 @@ fn all_is_told_at_last(
     let mut publishers: Vec<_> = publishers
         .map(|(node, name)| publisher(node, name))
         .collect();
+    wait_until_served(&site.nodes, &names.each_ref().map(String::as_str));
     let mut watching = subscribers(&site.nodes);
     assert_all_receive(&mut watching, &names.each_ref().map(String::as_str));
 
