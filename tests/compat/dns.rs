@@ -5,7 +5,9 @@ mod resolvers;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::process::Command;
+use std::time::Instant;
 
+use rollcall_core::limits::DNS_WAIT_TIMEOUT;
 use rollcall_tests::program::{binary, free_port};
 use rollcall_tests::{Options, RawClient, Registration, Rollcall, Text, WAIT_TIMEOUT, eventually};
 
@@ -21,14 +23,23 @@ fn publish(client: &mut RawClient, registration: &Registration, string: &str) {
     client.register_ok(&registration.publish(Some(&[Text::from(string)])));
 }
 
-/// Runs `dig` and returns its full output.
+/// Runs `dig` and returns its full output. It repeats a query that took so long that the server
+/// may have failed it.
 fn dig(server: SocketAddr, words: &[&str]) -> String {
     let (host, port) = (format!("@{}", server.ip()), server.port().to_string());
     let mut dig = Command::new("dig");
     dig.args([&host, "-p", &port, "+tries=3", "+time=10"]);
-    let output = dig.args(words).output().expect("dig is installed");
-    assert!(output.status.success(), "{words:?}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
+    dig.args(words);
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    loop {
+        let started_at = Instant::now();
+        let output = dig.output().expect("dig is installed");
+        assert!(output.status.success(), "{words:?}: {output:?}");
+        if started_at.elapsed() < DNS_WAIT_TIMEOUT {
+            return String::from_utf8(output.stdout).expect("text");
+        }
+        assert!(Instant::now() < deadline, "{words:?}: {output:?}");
+    }
 }
 
 /// The data of the answer records, sorted.
