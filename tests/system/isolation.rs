@@ -1,6 +1,7 @@
 //! A node that is cut off from its peers, while clients still reach it, sends its clients away and
 //! serves those that come back.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use rollcall_tests::cluster_checks::{
@@ -34,8 +35,13 @@ impl Site {
         });
         wait_until_settled(&nodes);
         let is_chosen =
-            |node| (Rollcall::metric(node, "rollcall_raft_leads") == 1) == isolates_leader;
-        let chosen = nodes.iter().position(is_chosen).expect("a leader");
+            |node: &Rollcall| (node.metric("rollcall_raft_leads") == 1) == isolates_leader;
+        let chosen = Cell::new(None);
+        eventually("a node has the wanted role", || {
+            chosen.set(nodes.iter().position(is_chosen));
+            chosen.get().is_some()
+        });
+        let chosen = chosen.get().expect("it was found");
         let mut hosts = [0, 1, 2];
         hosts.swap(chosen, 2);
         nodes.swap(chosen, 2);
