@@ -62,12 +62,12 @@ fn the_separate_roles_page_works_as_written() {
 
     provider.republish("echo", &["10.0.0.8:12200".into()]);
     consumer.lists_until_strings("echo", &["10.0.0.8:12200"]);
-    let data = http::get(at("127.0.0.1:9615"), "/digest/data/node/query").json();
-    let data = data["DefaultDataCenter"]
-        .as_object()
-        .expect("the data nodes");
     let keys = ["127.0.0.1:9620", "127.0.0.1:9630", "127.0.0.2", "127.0.0.3"];
-    assert!(data.keys().eq(keys), "{data:?}");
+    eventually("all data nodes are listed", || {
+        let data = http::get(at("127.0.0.1:9615"), "/digest/data/node/query").json();
+        let data = data["DefaultDataCenter"].as_object();
+        data.is_some_and(|data| data.keys().eq(keys))
+    });
 }
 
 #[test]
