@@ -11,6 +11,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::{Duration, Instant};
 
+use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::program::free_port;
 use rollcall_tests::{
     ClientKind, Cluster, EVERY_NACOS_CLIENT, Options, Rollcall, SimClient, Text, cpu, eventually,
@@ -164,6 +165,7 @@ const PERSISTENT: [ClientKind; 5] = [
 fn what_clients_register_as_persistent_outlives_them_and_the_node_that_published_it() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
+    wait_until_settled(&nodes);
     let mut clients: Vec<_> = (PERSISTENT.iter().zip(nodes.iter().cycle()))
         .map(|(&kind, node)| SimClient::connected_to(kind, node))
         .collect();
