@@ -1,7 +1,7 @@
 //! The life of a release: installation, a rolling update under load, scaling, and the loss of all
 //! pods but one.
 
-use rollcall_tests::{RawClient, Registration, eventually, http};
+use rollcall_tests::{RawClient, Registration, WAIT_TIMEOUT, eventually, http};
 use serde_json::{Value, json};
 
 use super::chart::{Release, items};
@@ -58,9 +58,13 @@ fn the_chart_forms_a_cluster_and_a_rolling_update_shortens_no_list() {
     let changed = containers.exec(&fourth, "/usr/bin/rollcall moves pause");
     changed.expect("commands in a pod find the node and the token");
 
+    // The names of the removed pods do not resolve, so the last one asks its clients to move.
+    let mut earlier = RawClient::connect(containers.address(&pods[0], 9600));
+    earlier.heartbeat();
     for pod in [&pods[1], &pods[2], &fourth] {
         containers.remove(pod);
     }
+    earlier.until_closed(WAIT_TIMEOUT);
     assert_serves_although_unready(&containers, &release, &pods[0]);
 }
 
