@@ -189,7 +189,9 @@ impl Options {
             .args(["--log-format", "json"])
             .env("ROLLCALL__NACOS__HTTP", "off")
             .env("ROLLCALL__NACOS__GRPC", "off")
-            .env("ROLLCALL__DNS__LISTEN", "off");
+            .env("ROLLCALL__DNS__LISTEN", "off")
+            // Tests register made-up addresses, which no health probe may reach.
+            .env("ROLLCALL__NACOS__PROBE_NETWORKS", "127.0.0.0/8,::1");
         if self.host.is_some() {
             // Clients connect from other hosts, so allow unauthenticated remote access.
             command.env("ROLLCALL__ACCESS__OPEN", "bolt,nacos");
