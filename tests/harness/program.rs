@@ -4,7 +4,7 @@
 //! The flags, log fields and paths that tests rely on are collected in this module.
 
 use std::io::{BufRead, BufReader};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::Value as Json;
+use socket2::{Domain, Socket, Type};
 use tempfile::TempDir;
 
 use crate::network::Host;
@@ -47,8 +48,16 @@ pub fn free_port(ip: Ipv4Addr) -> SocketAddr {
     let addresses = candidates.map(|port| SocketAddr::from((ip, port)));
     addresses
         .take(5_000)
-        .find(|address| TcpListener::bind(address).is_ok())
+        .find(|address| is_free(*address))
         .expect("a port is free")
+}
+
+/// Whether a listener could be bound to the address. The check does not listen: a child process that
+/// another thread is starting would hold the socket, and with it the port, until its `exec`.
+fn is_free(address: SocketAddr) -> bool {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    socket.set_reuse_address(true).expect("a TCP socket");
+    socket.bind(&address.into()).is_ok()
 }
 
 impl Addresses {
@@ -157,7 +166,7 @@ impl Options {
         };
         let http = std::iter::repeat_with(|| free_port(Ipv4Addr::LOCALHOST));
         let http = http.take(100);
-        let mut pairs = http.filter(|http| TcpListener::bind(grpc(*http)).is_ok());
+        let mut pairs = http.filter(|http| is_free(grpc(*http)));
         let http = pairs.next().expect("two ports are free");
         self.set(NACOS, http).set("nacos.grpc", grpc(http))
     }
