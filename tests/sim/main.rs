@@ -303,6 +303,11 @@ fn the_simulated_operator_does_not_release_the_last_copy_after_a_crash() {
 }
 
 #[test]
+fn a_publisher_may_be_missing_if_its_node_is_lost_with_all_copies() {
+    cluster_holds(&[455_010]);
+}
+
+#[test]
 fn a_removed_publisher_may_return_if_all_nodes_that_knew_have_crashed() {
     cluster_holds(&[1219, 51048]);
 }

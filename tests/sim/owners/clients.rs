@@ -38,6 +38,8 @@ pub(super) struct ClusterClient {
     pub(super) closed_through: u64,
     /// See [`RegistrationStatus::stranded_through`].
     pub(super) stranded_through: u64,
+    /// See [`RegistrationStatus::lost_connection`].
+    pub(super) lost_connection: u64,
     /// The number of the last connection whose node exited before an outage. The grace period of its
     /// registrations may end at an owner that has not noticed its isolation yet.
     pub(super) orphaned_through: u64,
@@ -248,6 +250,7 @@ impl ClusterClient {
             is_registered: self.publishers.iter().any(is_wanted),
             closed_through: self.closed_through,
             stranded_through: self.stranded_through,
+            lost_connection: self.lost_connection,
             may_be_resynced,
         }
     }

@@ -179,6 +179,9 @@ impl ClusterWorld {
                     subscriber.forget();
                 }
             }
+            for client in &mut self.clients {
+                client.lost_connection = client.lost_connection.max(client.last_connections[node]);
+            }
             self.crash(node).journals = None;
         }
     }

@@ -85,6 +85,9 @@ pub(super) struct RegistrationStatus {
     /// The number of the last connection on which the client could neither reach the cluster nor
     /// move. Its registrations may expire for everyone else, and return.
     pub(super) stranded_through: u64,
+    /// The number of the last connection whose node was lost together with every copy of a slot. If
+    /// the survivors know only an earlier connection, its grace period ends as if the client had died.
+    pub(super) lost_connection: u64,
     /// Whether a resync may bring back the registration of a half-open connection: a live session
     /// was declared dead, or every node that knew of the removal may have crashed.
     pub(super) may_be_resynced: bool,
@@ -159,7 +162,8 @@ impl SeenList {
                 return Err(format!("{id} goes back from version {held} to {shown:?}"));
             }
             let must_stay = known.is_registered
-                && connection > known.closed_through.max(known.stranded_through);
+                && connection > known.closed_through.max(known.stranded_through)
+                && connection >= known.lost_connection;
             // Equal versions from different connections count as the same.
             if must_stay && shown.map(|(shown, _)| shown) < Some(held) {
                 return Err(format!(
