@@ -445,3 +445,24 @@ fn a_new_override_right_after_a_deregistration_stays_on_a_cluster() {
         wait_for_list(node, "shop", &["10.0.0.2:80?weight=2"]);
     }
 }
+
+#[test]
+fn a_node_without_a_leader_does_not_confirm_that_an_override_is_in_place() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.start_single_role_nodes(1, 1);
+    wait_until_settled(&nodes);
+    let mut provider = nodes[4].client();
+    publish(&mut provider, "shop", A);
+    let session = nodes[4].addresses.meta;
+    let path = format!("/api/instances/override?service=shop&address={A}");
+    let take_offline = || http::post(session, &path, r#"{"enabled": false}"#);
+    for what in ["the change is confirmed", "its repetition is confirmed"] {
+        eventually(what, || take_offline().json()["success"] == true);
+    }
+
+    nodes[..3].iter_mut().for_each(Rollcall::kill);
+
+    // For all this node knows, the instance was put back through a node that it cannot reach.
+    let reply = take_offline();
+    assert_eq!(reply.status, 503, "{reply:?}");
+}

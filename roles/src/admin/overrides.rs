@@ -8,10 +8,10 @@ mod listing;
 use std::net::IpAddr;
 use std::rc::Rc;
 
+use rollcall_core::gateway::stored::StoredWriter;
 use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind};
 use rollcall_core::history::Cause;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
 use rollcall_core::meta::overrides::{
     self, Author, Edits, EffectiveInstance, Ending, Override, OverrideChange, OverrideRefusal,
 };
@@ -53,7 +53,7 @@ pub(crate) async fn change(
     // Only a write proves that this node has seen the latest change through another node.
     let writes = matches!(decide(&node.meta()), Ok(Some(_)));
     if !writes {
-        catch_up(node, &id).await;
+        catch_up(node).await?;
     }
     let note = OverrideNote::begin(node, service, address, change).await;
     let has_changed = commit(node, decide).await?;
@@ -197,7 +197,7 @@ async fn commit(
     node: &dyn AdminNode,
     decide: impl Fn(&MetaState) -> Result<Option<MetaCommand>, Refusal>,
 ) -> Result<bool, Refusal> {
-    let until = deadline(node);
+    let until = node.monotonic() + limits::OVERRIDE_CONFLICT_TIMEOUT;
     loop {
         let Some(command) = decide(&node.meta())? else {
             return Ok(false);
@@ -217,19 +217,15 @@ async fn commit(
     }
 }
 
-/// Waits until this node has the leader's version of a stored value.
-async fn catch_up(node: &dyn AdminNode, id: &DataInfoId) {
-    let Some(version) = listing::version_at_leader(node, id).await else {
-        return;
-    };
-    let until = deadline(node);
-    while listing::stored_version(node, id) < Some(version) && node.monotonic() < until {
-        rt::sleep(limits::OVERRIDE_CATCH_UP_INTERVAL).await;
+/// Waits until this node has applied every change that any node has acknowledged.
+async fn catch_up(node: &dyn AdminNode) -> Result<(), Refusal> {
+    if node.cluster().is_none() {
+        return Ok(());
     }
-}
-
-fn deadline(node: &dyn AdminNode) -> Instant {
-    node.monotonic() + limits::OVERRIDE_CONFLICT_TIMEOUT
+    match node.propose(StoredWriter::barrier()).await {
+        Ok(_) | Err(ProposalError::Refused(_)) => Ok(()),
+        Err(error) => Err(Refusal::new(RefusalKind::Unavailable, error.to_string())),
+    }
 }
 
 fn check_client(settings: &MetaState, client: IpAddr) -> Result<(), Refusal> {

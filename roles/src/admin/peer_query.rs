@@ -87,7 +87,7 @@ pub enum OverrideQuery {
     Occupancy(DataInfoId, InstanceAddress, usize),
     /// To the owner of a service: its publishers, or those of one address.
     Publishers(DataInfoId, Option<InstanceAddress>),
-    /// To the leader: the version of a stored value.
+    /// To the leader: the version of a stored value. Only earlier releases ask this.
     Version(DataInfoId),
     /// To the owner of a service: whether its list has room for an instance of this size.
     Room(DataInfoId, usize),

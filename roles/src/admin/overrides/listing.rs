@@ -78,17 +78,6 @@ async fn has_local_room(node: &dyn AdminNode, service: &DataInfoId, bytes: usize
     listed.ok().is_none_or(|listed| listed.has_room)
 }
 
-/// The version of a stored value on the Raft leader, if that is another node and has one.
-pub(super) async fn version_at_leader(node: &dyn AdminNode, id: &DataInfoId) -> Option<i64> {
-    let cluster = node.cluster()?;
-    let leader = cluster.leader.filter(|&leader| leader != cluster.node)?;
-    ask(node, leader, OverrideQuery::Version(id.clone())).await?
-}
-
-pub(super) fn stored_version(node: &dyn AdminNode, id: &DataInfoId) -> Option<i64> {
-    node.meta().provided(id).map(|stored| stored.version)
-}
-
 /// Answers another node's query.
 pub(in crate::admin) async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Vec<u8> {
     match query {
@@ -100,7 +89,7 @@ pub(in crate::admin) async fn answer(node: &dyn AdminNode, query: OverrideQuery)
             encode(&listed.and_then(|listed| within_peer_limit(listed.publishers)))
         }
         OverrideQuery::Room(service, bytes) => encode(&has_local_room(node, &service, bytes).await),
-        OverrideQuery::Version(id) => encode(&stored_version(node, &id)),
+        OverrideQuery::Version(id) => encode(&node.meta().provided(&id).map(|it| it.version)),
     }
 }
 
