@@ -42,9 +42,9 @@ on_one_and_two_cores! {
         let clients: Vec<SimClient> = ONE_OF_EACH.iter().map(of).collect();
         for mut client in clients {
             let mut first = node.client();
-            let large = [Text::from("x".repeat(600_000))];
+            let [earlier, large] = ["x", "y"].map(|it| [Text::from(it.repeat(600_000))]);
             let registration = Registration::new("service", "first");
-            first.register_ok(&registration.publish(Some(&large)));
+            first.register_ok(&registration.publish(Some(&earlier)));
             let refused = node.metric(REFUSED);
 
             client.publish("mine", "service", &large);
