@@ -3,7 +3,6 @@
 use std::net::Ipv4Addr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 
@@ -186,20 +185,10 @@ int epoll_create1(int flags) {
 }
 "#;
 
-fn build_fault_library(folder: &Path) -> PathBuf {
-    let (source, library) = (folder.join("fault.c"), folder.join("fault.so"));
-    std::fs::write(&source, FAULT_LIBRARY).expect("a source file");
-    let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-o"]);
-    let status = compiler.args([&library, &source]).status();
-    assert!(status.expect("the C compiler of the build").success());
-    library
-}
-
 #[test]
 fn a_listener_that_fails_on_one_core_fails_the_start() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let library = build_fault_library(folder.path());
+    let library = rollcall_tests::preload::build_library(folder.path(), FAULT_LIBRARY);
     for (call, failed) in (1..).zip(["executor core-1", "Bolt", "gRPC", "DNS"]) {
         let options = Options::cores(2)
             .with_nacos()

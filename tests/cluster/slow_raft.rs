@@ -2,40 +2,16 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rollcall_tests::preload::SlowDisk;
 use rollcall_tests::{Cluster, Options, Rollcall, cpu, eventually, http};
 
 /// Half of a round trip of 300 ms.
 const LINK_DELAY: Duration = Duration::from_millis(150);
-
-/// Makes each `fdatasync` take 500 ms while the file `SLOW_DISK_FLAG` exists.
-const SLOW_DISK_LIBRARY: &str = r#"
-#include <stdlib.h>
-#include <unistd.h>
-
-int fdatasync(int fd) {
-    if (access(getenv("SLOW_DISK_FLAG"), F_OK) == 0) {
-        usleep(500000);
-    }
-    return 0;
-}
-"#;
-
-fn build_slow_disk_library(folder: &Path) -> PathBuf {
-    let (source, library) = (folder.join("slow.c"), folder.join("slow.so"));
-    std::fs::write(&source, SLOW_DISK_LIBRARY).expect("a source file");
-    let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-o"]);
-    let status = compiler.args([&library, &source]).status();
-    assert!(status.expect("the C compiler of the build").success());
-    library
-}
 
 /// Starts a relay to a peer port and returns its address. It delays all bytes while `is_slow` is set.
 fn start_relay(to: SocketAddr, is_slow: &Arc<AtomicBool>) -> String {
@@ -122,20 +98,8 @@ fn a_leader_is_elected_and_commits_with_a_round_trip_of_300_ms() {
 
 #[test]
 fn a_leader_is_elected_and_commits_with_fsyncs_of_500_ms() {
-    let (cluster, folder) = (
-        Cluster::new(),
-        tempfile::tempdir().expect("a temporary folder"),
-    );
-    let (library, flag) = (
-        build_slow_disk_library(folder.path()),
-        folder.path().join("slow"),
-    );
-    let nodes = start_nodes(|index| {
-        let options = cluster
-            .options(index)
-            .variable("LD_PRELOAD", library.display());
-        options.variable("SLOW_DISK_FLAG", flag.display())
-    });
+    let (cluster, disk) = (Cluster::new(), SlowDisk::build());
+    let nodes = start_nodes(|index| disk.attach(cluster.options(index)));
 
-    fail_over_and_commit(nodes, || std::fs::write(&flag, "").expect("a flag file"));
+    fail_over_and_commit(nodes, || disk.slow_down());
 }

@@ -30,6 +30,7 @@ pub mod messages;
 pub mod network;
 mod overlay_root;
 pub mod package;
+pub mod preload;
 pub mod program;
 pub mod raw;
 pub mod relay;

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::path::Path;
-use std::process::Command;
 use std::thread;
 
 use rollcall_tests::cluster_checks::{
@@ -216,12 +215,7 @@ fn freezable(options: Options, library: &Path, flag: &Path) -> Options {
 #[test]
 fn a_leader_with_a_frozen_disk_is_replaced_and_resumes() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let [source, library] = ["frozen.c", "frozen.so"].map(|name| folder.path().join(name));
-    std::fs::write(&source, FROZEN_DISK_LIBRARY).expect("a source file");
-    let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-o"]);
-    let status = compiler.args([&library, &source]).status();
-    assert!(status.expect("the C compiler of the build").success());
+    let library = rollcall_tests::preload::build_library(folder.path(), FROZEN_DISK_LIBRARY);
     let flag = |index: usize| folder.path().join(format!("frozen-{index}"));
     let (cluster, writer) = (Cluster::new(), Writer::default());
     let mut nodes = start_all(|index| {
