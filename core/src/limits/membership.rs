@@ -80,8 +80,14 @@ pub const HEALTH_SUMMARY_TTL: Duration = Duration::from_secs(5);
 pub const HEALTH_REASONS_MAX: usize = 8;
 /// Maximum length of one of those reasons.
 pub const HEALTH_REASON_BYTES_MAX: usize = 512;
-/// How long the data nodes of a new cluster wait for the leader to name the first of them.
+/// How long the data nodes of a new cluster wait for a leader that sends no summary to name the
+/// first of them.
 pub const FOUNDER_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a leader waits for the reports of all meta nodes before it names the first data node.
+/// A node that reports later discards the lists that it restored.
+pub const FOUNDER_REPORTS_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a leader waits for those reports before it records the cluster-wide settings.
+pub const SETTING_REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long all nodes must agree on a new value before a cluster-wide setting changes.
 pub const SETTING_CHANGE_DELAY: Duration = Duration::from_secs(2);
 /// Pause before a join, a departure or an admin command is proposed again.

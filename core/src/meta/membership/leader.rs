@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::Turn;
 use super::board::HealthBoard;
@@ -80,9 +81,7 @@ impl Leader {
         departures: &Departures,
     ) -> HealthSummary {
         self.note_pause(turn);
-        let is_new = !self
-            .leading
-            .has_lasted(turn.time, std::time::Duration::ZERO);
+        let is_new = !self.leading.has_lasted(turn.time, Duration::ZERO);
         self.leading.update(turn.time, true);
         let is_due = turn.is_tick || is_new;
         if (is_due || self.has_new_suspect) && turn.proposals.is_idle(Purpose::Remove) {
@@ -159,18 +158,15 @@ impl Leader {
     }
 
     /// Whether all meta nodes have reported, or have had the time to.
-    fn knows_meta_nodes(&self, turn: &Turn<'_>) -> bool {
+    fn knows_meta_nodes(&self, turn: &Turn<'_>, timeout: Duration) -> bool {
         let metas = self.board.recent(turn.time).filter(|(_, it)| it.roles.meta);
-        metas.count() >= self.meta_nodes
-            || self
-                .leading
-                .has_lasted(turn.time, limits::FOUNDER_TIMEOUT / 2)
+        metas.count() >= self.meta_nodes || self.leading.has_lasted(turn.time, timeout)
     }
 
     fn record_settings(&mut self, turn: &mut Turn<'_>, departures: &Departures) {
         let state = turn.state();
-        let is_known =
-            self.knows_meta_nodes(turn) && state.nodes().all(|node| self.board.of(node).is_some());
+        let is_known = self.knows_meta_nodes(turn, limits::SETTING_REPORTS_TIMEOUT)
+            && state.nodes().all(|node| self.board.of(node).is_some());
         let mut commands = Vec::new();
         for setting in ClusterSetting::ALL {
             let reports = self.board.recent(turn.time).map(|(_, report)| report);
@@ -234,7 +230,9 @@ impl Leader {
 
     /// The data node with the most restored publishers, such as one that ran standalone.
     fn founder(&self, turn: &Turn<'_>) -> Option<NodeId> {
-        if turn.state().slots().is_some() || !self.knows_meta_nodes(turn) {
+        if turn.state().slots().is_some()
+            || !self.knows_meta_nodes(turn, limits::FOUNDER_REPORTS_TIMEOUT)
+        {
             return None;
         }
         let data = self.board.recent(turn.time).filter(|(_, it)| it.roles.data);

@@ -127,6 +127,8 @@ impl Reporter {
     /// Returns whether the summary names another founder.
     pub(super) fn on_summary(&mut self, time: SteadyTime, summary: HealthSummary) -> bool {
         self.received_at = time;
+        // A leader that sends summaries names a founder in the end.
+        self.without_founder = Streak::default();
         std::mem::replace(&mut self.summary, summary).founder != self.summary.founder
     }
 

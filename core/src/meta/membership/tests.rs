@@ -333,6 +333,37 @@ fn the_node_with_restored_publishers_gets_the_first_slot_table() {
     }
 }
 
+/// A new cluster whose third meta node has restored publishers, and has not been heard from.
+fn without_the_node_with_publishers() -> TestCluster {
+    let mut nodes = [0, 1, 2].map(options);
+    nodes[2].restored_publishers = 30;
+    let mut cluster = TestCluster::unstarted(nodes);
+    cluster.nodes[2].faults.insert(Fault::CutOff);
+    cluster
+}
+
+#[test]
+fn a_meta_node_with_restored_publishers_gets_the_first_slot_table_when_it_reports_late() {
+    let mut cluster = without_the_node_with_publishers();
+    cluster.run(8_000);
+
+    cluster.nodes[2].faults.clear();
+    cluster.run(3_000);
+
+    let table = cluster.state.slots().expect("a data node has joined");
+    assert!(table.rows().all(|(_, row)| row.owner == id(2)));
+    assert_healthy(&cluster);
+}
+
+#[test]
+fn a_new_cluster_starts_without_a_meta_node_that_never_reports() {
+    let mut cluster = without_the_node_with_publishers();
+
+    cluster.run(12_000);
+
+    assert!(cluster.is_member(0) && cluster.is_member(1));
+}
+
 #[test]
 fn only_a_new_cluster_gets_the_real_time_and_a_legacy_node_takes_it_back() {
     use crate::meta::time_scale;

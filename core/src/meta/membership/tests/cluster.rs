@@ -102,22 +102,30 @@ impl TestCluster {
     }
 
     pub(super) fn of(nodes: impl IntoIterator<Item = MembershipOptions>) -> Self {
+        let mut cluster = Self::unstarted(nodes);
+        cluster.run(3_000);
+        cluster
+    }
+
+    /// A cluster that has a leader, and no members yet.
+    pub(super) fn unstarted(nodes: impl IntoIterator<Item = MembershipOptions>) -> Self {
+        let nodes: Vec<_> = nodes.into_iter().collect();
+        let meta_nodes = nodes.iter().filter(|node| node.me.roles.meta).count();
+        let start = |node| TestNode::new(MembershipOptions { meta_nodes, ..node });
         let founding = ClusterCommand::Bootstrap {
             cluster: ClusterId(1),
             slots: SlotCount::new(8),
         };
         let mut state = ClusterState::default();
         state.apply(founding.clone()).expect("the state is empty");
-        let mut cluster = Self {
-            nodes: nodes.into_iter().map(TestNode::new).collect(),
+        Self {
+            nodes: nodes.into_iter().map(start).collect(),
             state,
             leader: Some(0),
             broken: BTreeSet::new(),
             log: vec![founding],
             ms: 0,
-        };
-        cluster.run(3_000);
-        cluster
+        }
     }
 
     pub(super) fn ms(&self) -> u64 {
