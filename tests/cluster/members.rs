@@ -7,6 +7,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use rollcall_tests::cluster_checks::wait_until_settled;
+use rollcall_tests::preload::SlowDisk;
 use rollcall_tests::program::{binary, freeze, signal};
 use rollcall_tests::{
     CLOSE_TIMEOUT, Cluster, Options, Registration, Rollcall, Text, eventually, http, timing,
@@ -274,6 +275,25 @@ fn what_operators_set_on_a_node_alone_becomes_what_its_cluster_holds() {
     drop(nodes);
     let again = Rollcall::on(Options::cores(1), &cluster.data_dir(1));
     assert_eq!(value(&again, "kept"), "new");
+}
+
+#[test]
+fn an_orderly_stop_saves_the_settings_that_wait_for_a_slow_disk() {
+    let (cluster, disk) = (Cluster::new(), SlowDisk::build());
+    let nodes = start(&cluster);
+    let options = cluster.non_meta_options("guest");
+    let mut guest = Rollcall::with(disk.attach(options.set("node.roles", "session")));
+    disk.slow_down();
+    // The second change waits for the write of the first.
+    for (version, text) in [(1, "first"), (2, "second")] {
+        nodes[0].put_config("kept", version, text);
+        eventually("the node has the change", || value(&guest, "kept") == text);
+    }
+
+    assert!(guest.stop().success());
+
+    let standalone = Rollcall::on(Options::cores(1), guest.data_dir());
+    assert_eq!(value(&standalone, "kept"), "second");
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod config_writer;
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_core::auth::AccessKey;
@@ -28,6 +29,11 @@ use crate::node::core_client::{CoreClient, CoreReplies, total_affected};
 use crate::runtime::messages::ToCore;
 use config_writer::ConfigWriter;
 
+/// How long a stopping node waits for its settings to be saved.
+pub(crate) const FINAL_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often it checks on that.
+const FINAL_SAVE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 /// The authoritative admin settings of this node, and their file.
 pub(crate) struct AdminSettings {
     cores: Rc<CoreClient>,
@@ -45,6 +51,8 @@ pub(crate) struct AdminSettings {
     /// The state changed after the last write began.
     is_dirty: Cell<bool>,
     is_saving: Cell<bool>,
+    /// The number of background writes that have succeeded.
+    saves: Cell<u64>,
     /// The changes since the last write began, or `None` if the whole state must be written.
     unsaved: RefCell<Option<UnsavedCommands>>,
     config_writer: ConfigWriter,
@@ -83,6 +91,7 @@ impl AdminSettings {
             last_command: RefCell::new(oneshot::channel().1),
             is_dirty: Cell::default(),
             is_saving: Cell::default(),
+            saves: Cell::default(),
             unsaved: RefCell::default(),
             config_writer: ConfigWriter::new(config.nacos.config_api),
         }
@@ -154,12 +163,30 @@ impl AdminSettings {
                     });
                     settings.is_dirty.set(true);
                     rt::sleep(backoff.next_delay(host::random())).await;
-                } else if retries.take().is_some() {
+                    continue;
+                }
+                settings.saves.update(|saves| saves + 1);
+                if retries.take().is_some() {
                     tracing::info!(target: "rollcall::control", "saved the admin settings after an earlier failure");
                 }
             }
             settings.is_saving.set(false);
         });
+    }
+
+    /// Waits a limited time until the background save has written every change so far.
+    pub(crate) async fn wait_until_saved(&self) {
+        // The write in progress may lack the last changes, but the next one has them. Later
+        // changes must not hold up a stop.
+        let needed = self.saves.get() + 2;
+        let saved = async {
+            while self.is_saving.get() && self.saves.get() < needed {
+                rt::sleep(FINAL_SAVE_POLL_INTERVAL).await;
+            }
+        };
+        if rt::timeout(FINAL_SAVE_TIMEOUT, saved).await.is_none() {
+            tracing::warn!(target: "rollcall::control", "stopping before the admin settings are saved; a restart without the cluster would use older ones");
+        }
     }
 
     /// The current state, for a write of the `unsaved` commands.

@@ -25,7 +25,7 @@ use rollcall_io::executor::{Wakeup, rt};
 use rollcall_io::signal::{Signals, StopRequest};
 
 use crate::admin::{LargeResponsePermit, NodeFacts, NodePhase, overrides};
-use crate::node::admin_settings::AdminSettings;
+use crate::node::admin_settings::{AdminSettings, FINAL_SAVE_TIMEOUT};
 use crate::node::core_client::CoreClient;
 use crate::node::membership::{ClusterMember, LocalNode};
 use crate::runtime::log;
@@ -165,6 +165,7 @@ impl Control {
             self.cores.receive(drop);
             self.cores.flush();
         }
+        self.settings.wait_until_saved().await;
     }
 
     /// Handles the messages from the cores. Returns how many cores finished draining.
@@ -272,7 +273,7 @@ impl Control {
 
     fn begin_stop(&self, now: Instant) -> StopSequence {
         let stop = StopSequence::new(now, self.drain);
-        systemd::stopping(stop.duration_max() + EXIT_TIMEOUT);
+        systemd::stopping(stop.duration_max() + FINAL_SAVE_TIMEOUT + EXIT_TIMEOUT);
         self.enter(stop.stage());
         stop
     }
