@@ -75,9 +75,12 @@ impl Signals {
             StopRequest::Immediate
         })
     }
-}
 
-impl Signals {
+    /// Whether an immediate stop was ever requested, also if [`Self::take`] has reported it.
+    pub fn is_hurried(&self) -> bool {
+        self.received.load(Ordering::SeqCst) > 1
+    }
+
     /// Whether SIGHUP arrived since the last call.
     pub fn take_hangup(&mut self) -> bool {
         let hangups = self.hangups.load(Ordering::SeqCst);

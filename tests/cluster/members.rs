@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use rollcall_tests::cluster_checks::wait_until_settled;
-use rollcall_tests::preload::SlowDisk;
+use rollcall_tests::preload::FaultyDisk;
 use rollcall_tests::program::{binary, freeze, signal};
 use rollcall_tests::{
     CLOSE_TIMEOUT, Cluster, Options, Registration, Rollcall, Text, eventually, http, timing,
@@ -279,7 +279,7 @@ fn what_operators_set_on_a_node_alone_becomes_what_its_cluster_holds() {
 
 #[test]
 fn an_orderly_stop_saves_the_settings_that_wait_for_a_slow_disk() {
-    let (cluster, disk) = (Cluster::new(), SlowDisk::build());
+    let (cluster, disk) = (Cluster::new(), FaultyDisk::build());
     let nodes = start(&cluster);
     let options = cluster.non_meta_options("guest");
     let mut guest = Rollcall::with(disk.attach(options.set("node.roles", "session")));
@@ -294,6 +294,36 @@ fn an_orderly_stop_saves_the_settings_that_wait_for_a_slow_disk() {
 
     let standalone = Rollcall::on(Options::cores(1), guest.data_dir());
     assert_eq!(value(&standalone, "kept"), "second");
+}
+
+#[test]
+fn a_frozen_disk_delays_a_stop_only_until_the_timeout_or_a_second_signal() {
+    let (cluster, disk) = (Cluster::new(), FaultyDisk::build());
+    let nodes = start(&cluster);
+    let [mut hurried, mut patient] = ["hurried", "patient"].map(|name| {
+        let options = cluster.non_meta_options(name).set("node.roles", "session");
+        Rollcall::with(disk.attach(options.set("session.drain_ms", 600_000)))
+    });
+    // This client keeps the node draining until the second signal.
+    let mut client = hurried.client();
+    client.heartbeat();
+    disk.freeze();
+    nodes[0].put_config("kept", 1, "unsaved");
+    for node in [&hurried, &patient] {
+        eventually("the node has the change", || {
+            value(node, "kept") == "unsaved"
+        });
+    }
+    hurried.terminate();
+    eventually("the node drains", || !hurried.logged("draining").is_empty());
+
+    for (node, reason) in [(&mut hurried, "second signal"), (&mut patient, "timeout")] {
+        assert!(node.stop().success());
+
+        let unsaved = "stopping before the admin settings are saved; a restart without the cluster would use older ones";
+        eventually("the node says so", || !node.logged(unsaved).is_empty());
+        assert_eq!(node.logged(unsaved)[0]["reason"], reason);
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rollcall_tests::preload::SlowDisk;
+use rollcall_tests::preload::FaultyDisk;
 use rollcall_tests::{Cluster, Options, Rollcall, cpu, eventually, http};
 
 /// Half of a round trip of 300 ms.
@@ -98,7 +98,7 @@ fn a_leader_is_elected_and_commits_with_a_round_trip_of_300_ms() {
 
 #[test]
 fn a_leader_is_elected_and_commits_with_fsyncs_of_500_ms() {
-    let (cluster, disk) = (Cluster::new(), SlowDisk::build());
+    let (cluster, disk) = (Cluster::new(), FaultyDisk::build());
     let nodes = start_nodes(|index| disk.attach(cluster.options(index)));
 
     fail_over_and_commit(nodes, || disk.slow_down());

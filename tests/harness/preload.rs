@@ -7,13 +7,16 @@ use tempfile::TempDir;
 
 use crate::Options;
 
-const SLOW_DISK_LIBRARY: &str = r#"
+const FAULTY_DISK_LIBRARY: &str = r#"
 #include <stdlib.h>
 #include <unistd.h>
 
 int fdatasync(int fd) {
     if (access(getenv("SLOW_DISK_FLAG"), F_OK) == 0) {
         usleep(500000);
+    }
+    while (access(getenv("FROZEN_DISK_FLAG"), F_OK) == 0) {
+        usleep(20000);
     }
     return 0;
 }
@@ -30,34 +33,47 @@ pub fn build_library(folder: &Path, code: &str) -> PathBuf {
     library
 }
 
-/// A disk on which each `fdatasync` can be made to take 500 ms.
+/// A disk on which `fdatasync` can be made slow, or made to block.
 #[derive(Debug)]
-pub struct SlowDisk {
-    folder: TempDir,
+pub struct FaultyDisk {
     library: PathBuf,
+    slow_flag: PathBuf,
+    frozen_flag: PathBuf,
+    _folder: TempDir,
 }
 
-impl SlowDisk {
-    /// Creates a disk that is still fast.
+impl FaultyDisk {
+    /// Creates a disk that still works normally.
     pub fn build() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let library = build_library(folder.path(), SLOW_DISK_LIBRARY);
-        Self { folder, library }
+        Self {
+            library: build_library(folder.path(), FAULTY_DISK_LIBRARY),
+            slow_flag: folder.path().join("slow"),
+            frozen_flag: folder.path().join("frozen"),
+            _folder: folder,
+        }
     }
 
     /// Puts a node on this disk.
     pub fn attach(&self, options: Options) -> Options {
         options
             .variable("LD_PRELOAD", self.library.display())
-            .variable("SLOW_DISK_FLAG", self.flag().display())
+            .variable("SLOW_DISK_FLAG", self.slow_flag.display())
+            .variable("FROZEN_DISK_FLAG", self.frozen_flag.display())
     }
 
-    /// Delays every later sync.
+    /// Delays every later sync by 500 ms.
     pub fn slow_down(&self) {
-        std::fs::write(self.flag(), "").expect("a flag file");
+        std::fs::write(&self.slow_flag, "").expect("a flag file");
     }
 
-    fn flag(&self) -> PathBuf {
-        self.folder.path().join("slow")
+    /// Blocks every later sync until [`Self::thaw`].
+    pub fn freeze(&self) {
+        std::fs::write(&self.frozen_flag, "").expect("a flag file");
+    }
+
+    /// Lets the blocked syncs return.
+    pub fn thaw(&self) {
+        std::fs::remove_file(&self.frozen_flag).expect("a flag file");
     }
 }

@@ -1,12 +1,12 @@
 //! A meta node whose disk is full or frozen reports it, keeps serving, and resumes Raft by itself.
 
 use std::cell::Cell;
-use std::path::Path;
 use std::thread;
 
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, subscribers, wait_until_settled,
 };
+use rollcall_tests::preload::FaultyDisk;
 use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
 use serde_json::{Value as Json, json};
 
@@ -14,19 +14,6 @@ use crate::disk::SimDisk;
 
 const STOPPED: &str = "Raft stopped on this node; it resumes by itself when the disk works again";
 const RESUMED: &str = "Raft resumed on this node";
-
-/// Blocks each `fdatasync` while the file `FROZEN_DISK_FLAG` exists.
-const FROZEN_DISK_LIBRARY: &str = r#"
-#include <stdlib.h>
-#include <unistd.h>
-
-int fdatasync(int fd) {
-    while (access(getenv("FROZEN_DISK_FLAG"), F_OK) == 0) {
-        usleep(20000);
-    }
-    return 0;
-}
-"#;
 
 fn view(node: &Rollcall) -> Json {
     http::get(node.addresses.session, "/api/cluster").json()
@@ -207,24 +194,15 @@ fn the_saved_admin_settings_catch_up_without_another_change() {
 }
 
 /// Options with which a node's disk is frozen while `flag` exists.
-fn freezable(options: Options, library: &Path, flag: &Path) -> Options {
-    let options = options.variable("LD_PRELOAD", library.display());
-    options.variable("FROZEN_DISK_FLAG", flag.display())
-}
-
 #[test]
 fn a_leader_with_a_frozen_disk_is_replaced_and_resumes() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let library = rollcall_tests::preload::build_library(folder.path(), FROZEN_DISK_LIBRARY);
-    let flag = |index: usize| folder.path().join(format!("frozen-{index}"));
+    let disks = [(); 3].map(|()| FaultyDisk::build());
     let (cluster, writer) = (Cluster::new(), Writer::default());
-    let mut nodes = start_all(|index| {
-        Rollcall::with(freezable(cluster.options(index), &library, &flag(index)))
-    });
+    let mut nodes = start_all(|index| Rollcall::with(disks[index].attach(cluster.options(index))));
     let frozen = leader(&nodes);
     let other = (frozen + 1) % 3;
 
-    std::fs::write(flag(frozen), "").expect("a flag file");
+    disks[frozen].freeze();
     writer.write_until_broken(&nodes[other], &nodes[frozen]);
 
     assert_reports(&nodes[frozen], "has not responded");
@@ -232,7 +210,7 @@ fn a_leader_with_a_frozen_disk_is_replaced_and_resumes() {
     let _publisher = publisher(&nodes[frozen], "here");
     assert_all_receive(&mut subscribers(&nodes), &["here"]);
 
-    std::fs::remove_file(flag(frozen)).expect("a flag file");
+    disks[frozen].thaw();
 
     assert_resumes(&nodes[frozen]);
     assert_votes_again(&mut nodes, frozen, &writer);

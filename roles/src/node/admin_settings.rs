@@ -174,18 +174,26 @@ impl AdminSettings {
         });
     }
 
-    /// Waits a limited time until the background save has written every change so far.
-    pub(crate) async fn wait_until_saved(&self) {
+    /// Waits until the background save has written every change so far, for a limited time and
+    /// only until `is_hurried` returns true.
+    pub(crate) async fn wait_until_saved(&self, is_hurried: impl Fn() -> bool) {
         // The write in progress may lack the last changes, but the next one has them. Later
         // changes must not hold up a stop.
         let needed = self.saves.get() + 2;
-        let saved = async {
-            while self.is_saving.get() && self.saves.get() < needed {
+        let is_saved = || !self.is_saving.get() || self.saves.get() >= needed;
+        let wait = async {
+            while !is_saved() && !is_hurried() {
                 rt::sleep(FINAL_SAVE_POLL_INTERVAL).await;
             }
         };
-        if rt::timeout(FINAL_SAVE_TIMEOUT, saved).await.is_none() {
-            tracing::warn!(target: "rollcall::control", "stopping before the admin settings are saved; a restart without the cluster would use older ones");
+        rt::timeout(FINAL_SAVE_TIMEOUT, wait).await;
+        if !is_saved() {
+            let reason = if is_hurried() {
+                "second signal"
+            } else {
+                "timeout"
+            };
+            tracing::warn!(target: "rollcall::control", reason, "stopping before the admin settings are saved; a restart without the cluster would use older ones");
         }
     }
 

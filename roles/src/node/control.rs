@@ -165,7 +165,9 @@ impl Control {
             self.cores.receive(drop);
             self.cores.flush();
         }
-        self.settings.wait_until_saved().await;
+        self.settings
+            .wait_until_saved(|| signals.is_hurried())
+            .await;
     }
 
     /// Handles the messages from the cores. Returns how many cores finished draining.
