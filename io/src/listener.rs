@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 use rollcall_core::limits;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
+use crate::sys;
+
 pub use refuser::{RefusedPort, Refuser};
 
 /// How long to wait for another process that is binding the same port.
@@ -43,6 +45,8 @@ const _: () = assert!(USER_TIMEOUT.as_secs() > limits::WRITE_STALL_MAX.as_secs()
 /// The most unsent bytes that the kernel holds per connection. The rest stay in the process, where
 /// newer versions can replace them.
 const NOT_SENT_LOW_WATER_BYTES: u32 = 128 << 10;
+/// How long a port that defers its accepts waits for a client's first bytes.
+const ACCEPT_DEFERRAL_MAX: Duration = Duration::from_secs(1);
 
 /// The receive buffer of a UDP socket. The kernel charges each datagram more than its length.
 const UDP_RECEIVE_BUFFER_BYTES: usize = 4 << 20;
@@ -54,6 +58,21 @@ pub struct BoundPort {
     pub address: SocketAddr,
     /// One listener per core.
     pub listeners: Vec<TcpListener>,
+}
+
+impl BoundPort {
+    /// Leaves each connection in the kernel until its client has sent data, or for 1 s. Until then
+    /// the client receives no close, whether this node refuses it, stops or crashes.
+    ///
+    /// SOFABolt for Java needs this. If a connection closes while the library is still setting it
+    /// up, its pool for that address stays empty, and it never connects to the address again.
+    pub fn defer_accepts(self) -> Result<Self, ListenError> {
+        for listener in &self.listeners {
+            sys::set_defer_accept(listener.as_fd(), ACCEPT_DEFERRAL_MAX)
+                .map_err(|error| ListenError::new(self.address, error))?;
+        }
+        Ok(self)
+    }
 }
 
 /// Why a port cannot be listened on.

@@ -219,6 +219,16 @@ pub(crate) fn set_nonblocking(fd: BorrowedFd<'_>) -> io::Result<()> {
     check(unsafe { libc::fcntl(fd.as_raw_fd(), libc::F_SETFL, libc::O_NONBLOCK) }).map(drop)
 }
 
+/// Sets `TCP_DEFER_ACCEPT` on a listening socket. The kernel counts in whole seconds.
+pub(crate) fn set_defer_accept(listener: BorrowedFd<'_>, at_most: Duration) -> io::Result<()> {
+    let seconds = libc::c_int::try_from(at_most.as_secs()).map_err(io::Error::other)?;
+    let length = libc::socklen_t::try_from(size_of_val(&seconds)).map_err(io::Error::other)?;
+    let (fd, value) = (listener.as_raw_fd(), (&raw const seconds).cast());
+    // SAFETY: the kernel reads `length` bytes of `seconds`, which lives across the call.
+    check(unsafe { libc::setsockopt(fd, libc::IPPROTO_TCP, libc::TCP_DEFER_ACCEPT, value, length) })
+        .map(drop)
+}
+
 /// Opens a file of `directory` for writing, and creates it if it is missing.
 pub(crate) fn create_at(directory: &File, name: &CStr, mode: u32) -> io::Result<File> {
     let flags = libc::O_WRONLY | libc::O_CREAT | libc::O_CLOEXEC;

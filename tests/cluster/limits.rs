@@ -116,6 +116,21 @@ on_one_and_two_cores! {
         });
     }
 
+    fn a_client_that_has_sent_nothing_gets_time_to_set_up_before_it_is_refused(cores: usize) {
+        let node = Rollcall::with(Options::cores(cores).set("session.connections_max", 1));
+        let mut admitted = node.client();
+        admitted.heartbeat();
+
+        for _ in 0..2 {
+            let started = Instant::now();
+            if let Ok(mut silent) = RawClient::try_connect(node.addresses.bolt) {
+                assert!(silent.until_closed(CLOSE_TIMEOUT).is_empty());
+            }
+            // A busy host can only make this longer.
+            assert!(started.elapsed() > Duration::from_millis(500), "{:?}", started.elapsed());
+        }
+    }
+
     fn a_name_beyond_the_limit_is_refused_with_the_limit(cores: usize) {
         let node = Rollcall::start(cores);
         let mut client = node.client();

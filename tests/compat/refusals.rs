@@ -1,4 +1,4 @@
-//! Refused registrations, and how the SOFARegistry clients react to them.
+//! Refused connections and registrations, and how the SOFARegistry clients react to them.
 
 use std::time::Duration;
 
@@ -8,7 +8,35 @@ use rollcall_tests::{
 };
 
 const REFUSED: &str = r#"rollcall_responses_total{outcome="refused"}"#;
+const OVER_LIMIT: &str = r#"rollcall_connections_refused_total{reason="total_limit"}"#;
 const TOO_LONG: &str = r#"rollcall_registrations_refused_total{bound="name_length"}"#;
+
+/// SOFABolt never again connects to an address that closed a connection before the client had
+/// finished setting it up.
+#[test]
+fn a_client_whose_connection_is_refused_comes_back_when_there_is_room() {
+    let limit = EVERY_CLIENT.len();
+    let node = Rollcall::with(Options::cores(2).set("session.connections_max", limit));
+    let mut others: Vec<_> = (0..limit).map(|_| node.client()).collect();
+    for other in &mut others {
+        other.heartbeat();
+    }
+    let mut clients = EVERY_CLIENT.map(|kind| {
+        let refused = node.metric(OVER_LIMIT);
+        let mut client = SimClient::connected_to(kind, &node);
+        client.subscribe("watch", "service", "zone");
+        eventually("a connection is refused", || {
+            node.metric(OVER_LIMIT) > refused
+        });
+        client
+    });
+
+    drop(others);
+
+    for client in &mut clients {
+        assert!(client.list("watch").zones.is_empty());
+    }
+}
 
 on_one_and_two_cores! {
     fn what_can_never_be_taken_is_asked_once_by_every_published_client(cores: usize) {

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use crate::program::Addresses;
+use crate::raw::RawClient;
 
 /// A running relay.
 #[derive(Debug)]
@@ -132,16 +133,17 @@ impl RelayState {
         let wanted = *self.core.lock().expect("no holder panics");
         let mut others = Vec::new();
         while others.len() < 200 {
-            let stream = TcpStream::connect(self.node.bolt).ok()?;
-            let _ = stream.set_nodelay(true);
-            let Some(wanted) = wanted else {
-                return Some(stream);
-            };
-            let address = stream.local_addr().ok()?;
-            if poll_core(&self.node, address) == Some(wanted) {
-                return Some(stream);
+            let mut client = RawClient::try_connect(self.node.bolt).ok()?;
+            let is_wanted = wanted.is_none_or(|wanted| {
+                // The response shows that a core has accepted the connection.
+                client.heartbeat();
+                self.node.core_of(client.address()) == Some(wanted)
+            });
+            if is_wanted {
+                let stream = client.writer();
+                return stream.set_read_timeout(None).ok().map(|()| stream);
             }
-            others.push(stream);
+            others.push(client);
         }
         None
     }
@@ -171,11 +173,6 @@ impl RelayState {
             .iter()
             .any(|held| address(held) == address(server))
     }
-}
-
-/// The core of a connection that may not have been accepted yet.
-fn poll_core(node: &Addresses, address: SocketAddr) -> Option<usize> {
-    (0..50).find_map(|_| node.core_of(address))
 }
 
 fn answer_discovery(discovery: &TcpListener, servers: &str) {

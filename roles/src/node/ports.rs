@@ -57,7 +57,7 @@ impl BoundPorts {
     /// Binds all ports, or none.
     pub(crate) fn bind(config: &Config, cores: usize) -> Result<Self, BindError> {
         let tls = NodeTls::read(&config.tls).map_err(|error| BindError(error.to_string()))?;
-        let bolt = bind_shared(config.session.listen, cores)?;
+        let bolt = bind_bolt(config.session.listen, cores)?;
         let links = config.cluster.is_enabled().then_some(config.cluster.listen);
         let links = links.map(|listen| bind_shared(listen, 1)).transpose()?;
         let roles = [
@@ -217,6 +217,12 @@ fn bind_optional<T>(
 fn bind_shared(listen: Listen, executors: usize) -> Result<Vec<BoundPort>, BindError> {
     let bind = |address| listener::bind_all(address, executors);
     let bound = bind_both(listen, bind, |bound| bound.address.port());
+    bound.map_err(|error| BindError(error.to_string()))
+}
+
+fn bind_bolt(listen: Listen, cores: usize) -> Result<Vec<BoundPort>, BindError> {
+    let bound = bind_shared(listen, cores)?.into_iter();
+    let bound: Result<_, _> = bound.map(BoundPort::defer_accepts).collect();
     bound.map_err(|error| BindError(error.to_string()))
 }
 
