@@ -25,6 +25,7 @@ pub struct Cluster {
     hosts: Vec<Host>,
     settings: Vec<(&'static str, String)>,
     slots: u16,
+    never_pushes_unwritten: bool,
     folder: TempDir,
 }
 
@@ -55,6 +56,7 @@ impl Cluster {
             hosts,
             settings: Vec::new(),
             slots: FEW_SLOTS,
+            never_pushes_unwritten: false,
             folder: tempfile::tempdir().expect("a temporary folder"),
         };
         cluster.secret(SECRET);
@@ -77,6 +79,13 @@ impl Cluster {
         self
     }
 
+    /// Applies [`Options::never_pushing_unwritten`] to all nodes.
+    #[must_use]
+    pub fn never_pushing_unwritten(mut self) -> Self {
+        self.never_pushes_unwritten = true;
+        self
+    }
+
     /// Uses the production slot count. Required if the nodes have several cores.
     #[must_use]
     pub fn full_size(mut self) -> Self {
@@ -94,6 +103,10 @@ impl Cluster {
         let options = match self.hosts.get(index) {
             Some(host) => Options::cores(1).on_host(host),
             None => Options::cores(1),
+        };
+        let options = match self.never_pushes_unwritten {
+            true => options.never_pushing_unwritten(),
+            false => options,
         };
         // Raw clients do not reconnect when a node sheds them.
         let options = options.set("session.balance_after_ms", 0);

@@ -140,6 +140,12 @@ impl Options {
         self
     }
 
+    /// Makes pushes wait for the journal however busy the host is, so that a crash at any moment
+    /// loses nothing that was pushed.
+    pub fn never_pushing_unwritten(self) -> Self {
+        self.variable("ROLLCALL_TEST_PUSH_WAIT_MS", 60_000)
+    }
+
     /// Makes the Bolt and discovery ports listen on all addresses of `localhost`.
     pub fn on_localhost(mut self) -> Self {
         self.is_on_localhost = true;

@@ -4,15 +4,17 @@
 use std::time::{Duration, Instant};
 
 use rollcall_tests::workload::{Workload, WorkloadOptions};
-use rollcall_tests::{ClientKind, Random, Rollcall};
+use rollcall_tests::{ClientKind, Options, Random, Rollcall, eventually};
 
 const CLIENT: ClientKind = ClientKind::Java("6.5.6");
 const CORES: usize = 2;
 const SERVICES: usize = 200;
 const PUBLISHERS: usize = 3;
 const KILLS: usize = 20;
+/// Two Java clients and two raw ones.
+const SUBSCRIBERS: usize = 4;
 /// The longest run between two kills. Clients take up to 10 s to reconnect, so most kills hit while
-/// some are still reconnecting, and some after all are back.
+/// some are still reconnecting. Every fourth run starts only when all are back.
 const LIFE_MS_MAX: u64 = 5_000;
 /// About the duration of a start. After every fourth kill, the next start is killed within this
 /// time too.
@@ -23,7 +25,9 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
     let seed = Random::seed();
     println!("ROLLCALL_CRASH_SEED={seed}");
     let mut random = Random::new(seed);
-    let mut nodes = [Rollcall::start(CORES)];
+    let mut nodes = [Rollcall::with(
+        Options::cores(CORES).never_pushing_unwritten(),
+    )];
     let crowd = WorkloadOptions {
         publishers: CLIENT,
         services: SERVICES,
@@ -36,6 +40,9 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
     let began = Instant::now();
     for kill in 0..KILLS {
         let incarnation = Duration::from_millis(random.below(LIFE_MS_MAX));
+        if kill % 4 == 3 {
+            wait_for_all_clients(node);
+        }
         workload.run_for(incarnation);
         node.kill();
         if kill % 4 == 0 {
@@ -57,6 +64,13 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
         "too little happened: {lists:?}"
     );
     assert_everybody_is_there(node);
+}
+
+fn wait_for_all_clients(node: &Rollcall) {
+    let subscribers = format!("Subscriber count: {},", SERVICES * SUBSCRIBERS);
+    eventually("all clients are back", || {
+        node.metric("rollcall_publishers_awaiting") == 0 && node.counts().contains(&subscribers)
+    });
 }
 
 fn assert_everybody_is_there(node: &Rollcall) {

@@ -23,7 +23,7 @@ fn whatever_happens_to_a_node_no_list_is_shorter_or_older() {
     let seed = Random::seed();
     println!("ROLLCALL_CRASH_SEED={seed}");
     let mut random = Random::new(seed);
-    let cluster = Cluster::new().full_size();
+    let cluster = Cluster::new().full_size().never_pushing_unwritten();
     let mut nodes = cluster.start_all();
     wait_until_settled(&nodes);
     let crowd = WorkloadOptions {

@@ -139,6 +139,13 @@ impl Journal {
         }
     }
 
+    /// Sets how long pushes wait for one write before they go out without it.
+    #[must_use]
+    pub fn with_push_wait(mut self, wait_max: Duration) -> Self {
+        self.gate.wait_max = wait_max;
+        self
+    }
+
     /// Whether versions may be issued: the first ones are reserved, and any required snapshot is
     /// complete. A failed disk is not waited for.
     pub fn is_ready(&self) -> bool {

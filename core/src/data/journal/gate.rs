@@ -5,6 +5,8 @@
 //! arrive meanwhile wait for the next write. While the disk is slow or has failed, the gate stays
 //! open and pushes do not wait.
 
+use std::time::Duration;
+
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::version::DatumVersion;
@@ -29,6 +31,8 @@ pub(super) struct InFlightWrite {
 #[derive(Debug)]
 pub(super) struct PushGate {
     pub(super) health: JournalHealth,
+    /// How long pushes wait for one write.
+    pub(super) wait_max: Duration,
     in_flight: Option<InFlightWrite>,
     /// The newest version that is written.
     written: DatumVersion,
@@ -41,6 +45,7 @@ impl PushGate {
     pub(super) fn new(health: JournalHealth, written: DatumVersion) -> Self {
         Self {
             health,
+            wait_max: limits::JOURNAL_WRITE_MAX,
             in_flight: None,
             written,
             awaited_writes: 0,
@@ -93,7 +98,7 @@ impl PushGate {
         self.written = self.written.max(write.through);
         self.awaited_writes = self.awaited_writes.saturating_sub(1);
         if let JournalHealth::Slow { since } = &mut self.health
-            && now.since(write.started_at) >= limits::JOURNAL_WRITE_MAX
+            && now.since(write.started_at) >= self.wait_max
         {
             *since = now;
         }
@@ -104,7 +109,7 @@ impl PushGate {
     pub(super) fn check_latency(&mut self, now: Instant) {
         match (&self.health, &self.in_flight) {
             (JournalHealth::Healthy, Some(write))
-                if now.since(write.started_at) >= limits::JOURNAL_WRITE_MAX =>
+                if now.since(write.started_at) >= self.wait_max =>
             {
                 self.health = JournalHealth::Slow { since: now };
             }
@@ -135,9 +140,7 @@ impl PushGate {
     /// When `check_latency` has work, unless a write completes first.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         match (&self.health, &self.in_flight) {
-            (JournalHealth::Healthy, Some(write)) => {
-                Some(write.started_at + limits::JOURNAL_WRITE_MAX)
-            }
+            (JournalHealth::Healthy, Some(write)) => Some(write.started_at + self.wait_max),
             (JournalHealth::Slow { since }, None) => Some(*since + limits::JOURNAL_RECOVERY_PERIOD),
             _ => None,
         }
@@ -169,7 +172,6 @@ mod tests {
         }
         assert!(gate.may_push(version));
     }
-    use std::time::Duration;
 
     const BEFORE: DatumVersion = DatumVersion::new(7);
     const CHANGED: DatumVersion = DatumVersion::new(8);
@@ -190,6 +192,20 @@ mod tests {
             through: CHANGED,
             is_syncing: false,
         }
+    }
+
+    #[test]
+    fn a_longer_wait_holds_pushes_until_it_ends() {
+        let mut gate = gate();
+        gate.wait_max = limits::JOURNAL_WRITE_MAX * 100;
+        gate.begin(write_started_at(Instant::default()));
+
+        gate.check_latency(at(limits::JOURNAL_WRITE_MAX));
+        assert!(!gate.may_push(CHANGED));
+        assert_eq!(gate.next_timeout(), Some(at(gate.wait_max)));
+
+        gate.check_latency(at(gate.wait_max));
+        assert!(gate.may_push(CHANGED));
     }
 
     #[test]

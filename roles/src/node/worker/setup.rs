@@ -6,6 +6,7 @@ use std::time::Duration;
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::{Durability, Journal, JournalOptions};
 use rollcall_core::engine::{Engine, EngineOptions};
+use rollcall_core::limits;
 use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::{CoreId, Interner, Name};
 use rollcall_core::model::version::DatumVersion;
@@ -106,6 +107,7 @@ impl EngineSetup {
         };
         let floor = recovered.replayed.highest;
         let journal = Journal::new(journal_options, recovered.previous_run, floor);
+        let journal = journal.with_push_wait(push_wait());
         let mut data = self.configure(Data::new(seed, floor, journal));
         let services = recovered.replayed.services;
         let now = Clock::monotonic();
@@ -124,4 +126,15 @@ impl EngineSetup {
             .with_graces_paused(self.admin_state.is_expiry_paused())
             .with_limits(self.session_options.list_bytes_max, memory)
     }
+}
+
+/// How long pushes wait for a journal write. Crash tests lengthen it with
+/// `ROLLCALL_TEST_PUSH_WAIT_MS`, because a crash after a late write may lose what was pushed, and a
+/// busy test host makes writes late. Only debug builds read the variable.
+fn push_wait() -> Duration {
+    let text = cfg!(debug_assertions).then(|| std::env::var("ROLLCALL_TEST_PUSH_WAIT_MS"));
+    let ms = text.and_then(|text| text.ok()?.parse::<u32>().ok());
+    ms.map_or(limits::JOURNAL_WRITE_MAX, |ms| {
+        Duration::from_millis(ms.into())
+    })
 }
