@@ -54,6 +54,16 @@ impl Site {
             _cluster: cluster,
         }
     }
+
+    /// Waits until the cluster has recovered from a fault. A relay outlasts the fault by seconds,
+    /// and a fault of the relaying node would then cut off a second node too.
+    fn wait_until_recovered(&self) {
+        wait_until_settled(&self.nodes);
+        for node in &self.nodes {
+            eventually("no relay is needed", || relays(node).is_empty());
+        }
+        wait_until_settled(&self.nodes);
+    }
 }
 
 /// Waits until these nodes serve exactly these strings. A node keeps the lists of earlier
@@ -87,7 +97,7 @@ fn nobody_notices(site: &Site, lost: usize, happens: impl Fn(&Network), ends: im
     changing.publish_all(&services(), &first, 2, "meanwhile");
     assert_all_receive(&mut watching, &["meanwhile", &second, &far]);
     ends(&site.network);
-    wait_until_settled(&site.nodes);
+    site.wait_until_recovered();
     changing.publish_all(&services(), &first, 3, "afterwards");
 
     assert_all_receive(&mut watching, &["afterwards", &second, &far]);
@@ -155,7 +165,7 @@ fn all_is_told_at_last(
 
     let newest = names.each_ref().map(|name| format!("{name}, {version}"));
     assert_all_receive(&mut watching, &newest.each_ref().map(String::as_str));
-    wait_until_settled(&site.nodes);
+    site.wait_until_recovered();
     publishers.into_iter().for_each(RawClient::close);
     for client in &mut watching {
         client.lists_until(&services(), &[]);
@@ -199,10 +209,7 @@ fn two_whose_wire_is_cut_speak_through_the_third() {
         all_change("without the wire of", version);
         both.iter()
             .for_each(|&(from, to)| site.network.restore(from, to));
-        for node in &site.nodes {
-            eventually("no relay is needed", || relays(node).is_empty());
-        }
-        wait_until_settled(&site.nodes);
+        site.wait_until_recovered();
         all_change("with the wire of", version + 1);
     }
 }
