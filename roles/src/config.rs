@@ -26,6 +26,7 @@ mod misspelled;
 mod nacos;
 mod node;
 mod peer_list;
+pub(crate) mod redaction;
 mod secret;
 mod session;
 mod settings;

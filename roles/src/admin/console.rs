@@ -37,6 +37,7 @@ use crate::admin::endpoint::{ConsoleAsset, ConsolePage, console_path};
 use crate::admin::node::AdminNode;
 use crate::admin::params::Params;
 use crate::admin::reply::{ApiError, typed};
+use crate::config::redaction::{redact_echo, redact_url};
 
 pub(crate) use actions::result_page;
 pub(crate) use address::url;
@@ -90,7 +91,7 @@ impl PageContext<'_> {
 
     /// The link to the sign-in page, which then returns to this page.
     fn sign_in_link(&self) -> String {
-        link(SIGN_IN, &[("next", self.page)])
+        link(SIGN_IN, &[("next", &redact_url(self.page))])
     }
 }
 
@@ -164,12 +165,12 @@ pub(crate) fn rejection(error: &ApiError, head: &RequestHead) -> HttpResponse {
         .uri
         .path_and_query()
         .map_or(ROOT, |target| target.as_str());
-    redirect(&link(SIGN_IN, &[("next", target)]))
+    redirect(&link(SIGN_IN, &[("next", &redact_url(target))]))
 }
 
 /// Renders an error page.
 pub(crate) fn error_page(error: &ApiError) -> HttpResponse {
-    let content = html! { p { (error) } };
+    let content = html! { p { (redact_echo(&error.to_string())) } };
     message_page(error.status(), "Request failed", &content)
 }
 
@@ -177,7 +178,7 @@ pub(crate) fn error_page(error: &ApiError) -> HttpResponse {
 pub(crate) fn redirect(to: &str) -> HttpResponse {
     let path = to.split('?').next().unwrap_or_default();
     let to = if is_console_path(path) { to } else { ROOT };
-    let to = HeaderValue::from_str(to).unwrap_or(HeaderValue::from_static(ROOT));
+    let to = HeaderValue::try_from(redact_url(to)).unwrap_or(HeaderValue::from_static(ROOT));
     let mut response = html_response(StatusCode::SEE_OTHER, html! {});
     response.headers_mut().insert(LOCATION, to);
     response

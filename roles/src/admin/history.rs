@@ -21,6 +21,7 @@ use super::params::Params;
 use super::peer_query::{AdminPeerQuery, HistoryQuery};
 use super::reply::{self, ApiError};
 use super::survey::SurveyResults;
+use crate::config::redaction::redact;
 
 pub(super) use notes::{OverrideNote, attributed};
 pub(crate) use time::{parse_time, utc};
@@ -124,8 +125,14 @@ pub(super) async fn search(
         });
     }
     let pages = results.by_node.into_iter().map(|(_, page)| page);
+    let mut page = HistoryPage::merge(pages.collect(), limit);
+    // An address is a client's text, and earlier releases stored details unredacted.
+    for entry in &mut page.entries {
+        entry.address = redact(&entry.address);
+        entry.detail = entry.detail.as_deref().map(redact);
+    }
     Ok(ClusterHistory {
-        page: HistoryPage::merge(pages.collect(), limit),
+        page,
         unanswered: results.unresponsive,
     })
 }

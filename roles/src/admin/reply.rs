@@ -12,6 +12,7 @@ use rollcall_io::http::{HttpBody, HttpResponse, Interrupted};
 use serde::Serialize;
 
 use super::node::{ProposalError, QueryError};
+use crate::config::redaction::{redact, redact_echo};
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const TEXT: &str = "text/plain";
@@ -115,7 +116,7 @@ impl ApiError {
     }
 
     pub(super) fn into_response(self) -> HttpResponse {
-        let message = self.to_string();
+        let message = redact_echo(&self.to_string());
         let outcome = CommonResponse {
             success: false,
             message: Some(&message),
@@ -220,11 +221,12 @@ pub(super) fn success() -> HttpResponse {
 
 /// The response to a valid but refused request: status 200, as in SOFARegistry, with the reason.
 pub(super) fn refused(why: &str) -> HttpResponse {
+    let why = redact(why);
     let outcome = CommonResponse {
         success: false,
-        message: Some(why),
+        message: Some(&why),
     };
-    with_result(json(&outcome), ChangeResult::Refused(why.to_owned()))
+    with_result(json(&outcome), ChangeResult::Refused(why))
 }
 
 /// The result of a change, attached to its response. A response without one means that the change

@@ -137,7 +137,8 @@ fn addresses(http: &[String]) -> impl Iterator<Item = String> {
         .map(with_port)
 }
 
-/// A host or URL as `host:port`, prefixed with `https://` for TLS. The path of a URL is dropped.
+/// A host or URL as `host:port`, prefixed with `https://` for TLS. The other parts of a URL are
+/// dropped.
 fn with_port(entry: &str) -> String {
     let (scheme, rest) = match entry.split_once("://") {
         Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => (HTTPS, rest),
@@ -145,6 +146,7 @@ fn with_port(entry: &str) -> String {
         _ => ("", entry),
     };
     let at = rest.split_once('/').map_or(rest, |(at, _)| at);
+    let at = at.rsplit_once('@').map_or(at, |(_, at)| at);
     if at.parse::<Ipv6Addr>().is_ok() {
         format!("{scheme}[{at}]:{DEFAULT_PORT}")
     } else if at.ends_with(']') || !at.contains(':') {

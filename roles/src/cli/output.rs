@@ -5,6 +5,7 @@
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 
+use crate::config::redaction::redact;
 use crate::runtime::log;
 use crate::runtime::printable::{printable, printable_json};
 
@@ -88,9 +89,9 @@ impl Output {
     }
 }
 
-/// Prints one line on standard error, after the program's name.
+/// Prints one line on standard error, after the program's name and without credentials.
 pub fn report(line: &str) {
-    Output::line(format!("rollcall: {line}")).print_to_stderr();
+    Output::line(format!("rollcall: {}", redact(line))).print_to_stderr();
 }
 
 /// Prints a warning on standard error.

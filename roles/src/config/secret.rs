@@ -11,6 +11,7 @@ use rustix::fs::{StatVfsMountFlags, statvfs};
 
 use super::error::SettingOrigin;
 use super::masked::MaskedString;
+use super::redaction::register_secret;
 use super::settings::{RawSettings, read_text};
 
 /// The permission bits that a secret file must not have: group write, and any for others.
@@ -64,7 +65,10 @@ pub(super) fn read_token(settings: &mut RawSettings) -> (Option<MaskedString>, O
         let token = saved_text::trim(text);
         let is_valid =
             token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|it| it.is_ascii_graphic());
-        is_valid.then(|| MaskedString::new(token.to_owned()))
+        is_valid.then(|| {
+            register_secret(saved_text::unquote(token));
+            MaskedString::new(token.to_owned())
+        })
     };
     match source(settings, "admin", ["token", "token_file"]) {
         None => (None, None),
@@ -117,6 +121,7 @@ pub(super) fn read_cluster_secret(settings: &mut RawSettings) -> ConfiguredSecre
 fn secret(bytes: &[u8]) -> Result<Secret, String> {
     let (low, high) = (limits::LINK_SECRET_BYTES_MIN, limits::LINK_SECRET_BYTES_MAX);
     Secret::new(bytes)
+        .inspect(|_| register_secret(&String::from_utf8_lossy(bytes.trim_ascii())))
         .map_err(|unfit| format!("has {} bytes: must have {low} to {high}", unfit.bytes))
 }
 

@@ -1,8 +1,8 @@
 //! Logs to standard error without ever blocking a data core.
 //!
 //! Lines go through a bounded queue to a writer thread. If the reader is too slow, lines are
-//! dropped, and the log reports how many. Both formats escape control characters, so no log call
-//! needs to.
+//! dropped, and the log reports how many. Both formats escape control characters and redact
+//! credentials, so no log call needs to.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -19,6 +19,7 @@ use tracing_subscriber::fmt::{FormatFields, MakeWriter};
 use tracing_subscriber::layer::{Filter, SubscriberExt};
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
+use crate::config::redaction::{redact, redact_json};
 use crate::config::{LogConfig, LogFormat};
 use crate::runtime::change_trace;
 use crate::runtime::printable::{EscapingWriter, printable_json};
@@ -187,11 +188,10 @@ fn write_lines(lines: &Receiver<LogQueueItem>, is_json: bool, mut out: impl Writ
     for line in lines {
         match line {
             // There is nowhere to report a failed write to standard error.
-            LogQueueItem::Text(json) if is_json => {
-                let line = printable_json(&String::from_utf8_lossy(&json)) + "\n";
+            LogQueueItem::Text(text) => {
+                let line = safe_line(&String::from_utf8_lossy(&text), is_json);
                 drop(out.write_all(line.as_bytes()));
             }
-            LogQueueItem::Text(text) => drop(out.write_all(&text)),
             LogQueueItem::Finish(written) => drop(written),
         }
         let dropped = dropped_lines();
@@ -204,10 +204,38 @@ fn write_lines(lines: &Receiver<LogQueueItem>, is_json: bool, mut out: impl Writ
     }
 }
 
+/// The line as it is written. It is redacted on the writer thread, at no cost to a data core.
+fn safe_line(line: &str, is_json: bool) -> String {
+    let mut redacted = redact(line);
+    if !is_json {
+        return redacted;
+    }
+    // Redacting JSON as text can remove a quote, so such a line is redone field by field.
+    if redacted != line
+        && let Ok(mut fields) = serde_json::from_str(line)
+    {
+        redact_json(&mut fields);
+        redacted = fields.to_string();
+    }
+    printable_json(&redacted) + "\n"
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use tracing_subscriber::filter::LevelFilter;
+
+    #[test]
+    fn both_formats_are_redacted() {
+        assert_eq!(
+            safe_line("a=\"?token=x\" b=1\n", false),
+            "a=\"?token=***\" b=1\n"
+        );
+        assert_eq!(
+            safe_line(r#"{"a":"?token=","b":"token=x"}"#, true).trim_end(),
+            r#"{"a":"?token=","b":"token=***"}"#
+        );
+    }
 
     #[test]
     fn a_reader_that_does_not_read_costs_lines_and_no_time() {

@@ -10,6 +10,8 @@ use rollcall_core::gateway::{
 };
 use rollcall_io::clock::Clock;
 
+use crate::config::redaction::redact;
+
 /// The most characters of a refusal's message that are logged. It may quote the request.
 const LOGGED_CHARS_MAX: usize = 400;
 
@@ -76,7 +78,10 @@ impl NodeGuard {
         let Some(suppressed) = self.should_log(protocol, peer.ip(), "", kind) else {
             return;
         };
-        let reason: String = refusal.message.chars().take(LOGGED_CHARS_MAX).collect();
+        let reason: String = redact(&refusal.message)
+            .chars()
+            .take(LOGGED_CHARS_MAX)
+            .collect();
         let protocol = protocol.as_str();
         // These two also happen to correct clients, for example while a node starts or stops.
         if matches!(

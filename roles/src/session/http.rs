@@ -40,6 +40,7 @@ use serde_json::json;
 
 use crate::admin::params::Params;
 use crate::admin::{history, reply};
+use crate::config::redaction::redact_echo;
 use crate::session::gateway::{Gateway, HttpError};
 
 use lists::ListResponder;
@@ -181,7 +182,10 @@ fn check_body(head: &RequestHead) -> Result<(), HttpError> {
 
 /// Renders an error of this API.
 pub(super) fn error_response(HttpError(status, reason): HttpError) -> HttpResponse {
-    reply::json_with(status, &json!({"success": false, "message": reason}))
+    reply::json_with(
+        status,
+        &json!({"success": false, "message": redact_echo(&reason)}),
+    )
 }
 
 fn success() -> HttpResponse {

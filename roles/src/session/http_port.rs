@@ -21,6 +21,7 @@ use rollcall_io::http::{
 
 use crate::admin::is_nacos_admin_path;
 use crate::admin::reply;
+use crate::config::redaction::redact_url;
 use crate::runtime::port_hint::PortHint;
 
 use super::gateway::{Gateway, HttpError};
@@ -181,12 +182,13 @@ impl HttpPort {
         self.gateway.refuse_http(protocol, peer, &error);
     }
 
-    /// Redirects to the admin port, which checks the permissions for admin requests.
+    /// Redirects to the admin port, which checks the permissions for admin requests. It reads no
+    /// credentials from parameters, so leaving them out does not change its response.
     fn redirect_to_admin(&self, path: &str, request: &HttpRequest) -> HttpResponse {
         let at = SocketAddr::new(request.local.ip(), self.admin_port);
         let query = request.head.uri.query().map(|query| format!("?{query}"));
         let to = format!("http://{at}{path}{}", query.unwrap_or_default());
-        redirect(StatusCode::TEMPORARY_REDIRECT, to)
+        redirect(StatusCode::TEMPORARY_REDIRECT, redact_url(&to))
     }
 
     /// Redirects to the console, under the host name by which the browser reached this port.

@@ -12,6 +12,7 @@ use crate::admin::auth::access::AccessPolicy;
 use crate::admin::node::AdminNode;
 use crate::admin::reply::ApiError;
 use crate::admin::{gather, reply};
+use crate::config::redaction::redact;
 
 /// `/api/access`.
 pub(in crate::admin) fn list(node: &dyn AdminNode) -> HttpResponse {
@@ -42,6 +43,11 @@ pub(in crate::admin) async fn add(
         ));
     };
     let existing = AccessKey::all(&node.meta());
+    if !existing.contains_key(name) && redact(name) != name {
+        return Ok(reply::refused(
+            "a key name is public, and must not contain a secret",
+        ));
+    }
     let anyway = call.params.boolean("anyway")?.unwrap_or_default();
     let locks_out = existing.is_empty() && name != ANONYMOUS && !access.requires_keys;
     if locks_out && !anyway {

@@ -1,7 +1,7 @@
 //! The audit log: one line for each admin change and each denied request.
 //!
-//! Stored values are masked, because they may be secrets. Unauthenticated clients can cause
-//! denials, so those lines are rate-limited by reason.
+//! Credentials are redacted, and stored values are masked because they may be secrets.
+//! Unauthenticated clients can cause denials, so those lines are rate-limited by reason.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,6 +19,7 @@ use crate::admin::Role;
 use crate::admin::params::Params;
 use crate::admin::reply::{ApiError, ChangeResult, ChangeWarnings};
 use crate::admin::routes::Route;
+use crate::config::redaction::{redact, redact_json, redact_value};
 
 /// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
 const REFUSAL_LOG_LINES: u32 = 30;
@@ -85,7 +86,11 @@ pub(crate) fn recent_changes() -> VecDeque<AuditRecord> {
     RECENT_CHANGES.with_borrow(VecDeque::clone)
 }
 
-fn remember(record: AuditRecord) {
+fn remember(mut record: AuditRecord) {
+    let texts = [&mut record.path, &mut record.params, &mut record.caller].into_iter();
+    for text in texts.chain(&mut record.refused).chain(&mut record.warnings) {
+        *text = redact(text);
+    }
     RECENT_CHANGES.with_borrow_mut(|changes| {
         if changes.len() >= limits::CONSOLE_EVENTS_MAX {
             changes.pop_front();
@@ -102,7 +107,7 @@ pub(crate) fn audit_change(
     peer: Option<SocketAddr>,
     refused: Option<&str>,
 ) {
-    let params = truncated(params.to_owned());
+    let params = truncated(redact(params));
     let from = peer.map(tracing::field::display);
     match refused {
         Some(why) => {
@@ -131,7 +136,7 @@ struct ChangeDetail(String);
 
 /// Attaches a text for the audit line, in place of a body that must not be logged.
 pub(in crate::admin) fn with_detail(mut response: HttpResponse, detail: String) -> HttpResponse {
-    let detail = ChangeDetail(truncated(detail));
+    let detail = ChangeDetail(truncated(redact(&detail)));
     response.extensions_mut().insert(detail);
     response
 }
@@ -248,11 +253,12 @@ fn format_request(request: &HttpRequest, params: &Params) -> String {
 fn format_body(body: &[u8]) -> String {
     if let Ok(mut value) = serde_json::from_slice::<Value>(body) {
         mask(&mut value);
+        redact_json(&mut value);
         return value.to_string();
     }
     match std::str::from_utf8(body) {
-        // Malformed JSON cannot be masked, so none of it is shown.
-        Ok(form) if !form.trim_start().starts_with(['{', '[']) => {
+        // Malformed JSON, XML and multipart forms cannot be masked, so none of them is shown.
+        Ok(form) if !form.trim_start().starts_with(['{', '[', '<', '-']) => {
             format_params(&Params::from_query(Some(form)))
         }
         _ => format!("unparsable body of {} bytes", body.len()),
@@ -283,6 +289,9 @@ fn format_params(params: &Params) -> String {
         if VALUE_FIELDS.contains(&name) {
             format!("{name}=***")
         } else {
+            // The console's metadata form sends the name of `value` in `key`.
+            let key = params.value("key").filter(|_| name == "value");
+            let (name, value) = (redact(name), redact_value(key.unwrap_or(name), value));
             // Escaping prevents forged log lines.
             format!("{}={}", name.escape_debug(), value.escape_debug())
         }
@@ -330,6 +339,19 @@ mod tests {
             b"\xff s3cret",
         ] {
             assert!(!format_body(broken).contains("s3cret"));
+        }
+    }
+
+    #[test]
+    fn credentials_in_a_body_are_redacted() {
+        for body in [
+            "%70assword=a+%26+s3cret",
+            "password%3Ds3cret",
+            "key=db.password&value=s3cret",
+            r#"{"a":{"accessToken":["s3cret"]}}"#,
+            "--b\r\nContent-Disposition: form-data; name=password\r\n\r\ns3cret",
+        ] {
+            assert!(!format_body(body.as_bytes()).contains("s3cret"), "{body}");
         }
     }
 

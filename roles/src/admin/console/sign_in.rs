@@ -4,6 +4,7 @@
 use maud::{Markup, html};
 
 use super::PageContext;
+use crate::config::redaction::redact_url;
 
 /// `/console/sign-in`. `why` is the error of the previous attempt.
 pub(in crate::admin) fn page(context: &PageContext<'_>, why: Option<&str>) -> Markup {
@@ -12,7 +13,7 @@ pub(in crate::admin) fn page(context: &PageContext<'_>, why: Option<&str>) -> Ma
         @if let Some(why) = why { p.notice role="alert" { (why) } }
         @if context.user.can_sign_in {
             form method="post" action="/console/sign-in" {
-                @if let Some(next) = context.value("next") { input type="hidden" name="next" value=(next); }
+                @if let Some(next) = context.value("next") { input type="hidden" name="next" value=(redact_url(next)); }
                 // Password managers need a user name to store the secret under.
                 input type="text" name="user" value="operator" autocomplete="username" hidden;
                 label { span { "Secret" }

@@ -17,6 +17,7 @@ use crate::admin::node::AdminNode;
 use crate::admin::peer_query::{AdminPeerQuery, HistoryQuery};
 use crate::admin::reply::ApiError;
 use crate::admin::routes::Route;
+use crate::config::redaction::redact;
 
 /// How often the owner is asked whether it has renewed a list.
 const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -95,7 +96,7 @@ impl OverrideNote {
         change: &OverrideChange,
     ) -> Option<Self> {
         node.facts().history?;
-        let mut detail = change.to_string();
+        let mut detail = redact(&change.to_string());
         detail.truncate(detail.floor_char_boundary(limits::HISTORY_DETAIL_BYTES_MAX));
         Some(Self(HistoryEntry {
             version: version_at_owner(node, service).await,

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use crate::config::redaction::redact;
+
 /// How much of a peer's text an error quotes.
 const QUOTED_CHARS_MAX: usize = 500;
 
@@ -78,5 +80,5 @@ fn advice(address: &str, error: &io::Error) -> &'static str {
 
 /// Shortens a peer's text for an error.
 pub(super) fn quoted(text: &str) -> String {
-    text.chars().take(QUOTED_CHARS_MAX).collect()
+    redact(text).chars().take(QUOTED_CHARS_MAX).collect()
 }

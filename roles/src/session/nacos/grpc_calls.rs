@@ -5,12 +5,13 @@ use std::rc::Rc;
 use hyper::HeaderMap;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind};
+use rollcall_core::gateway::{Caller, ListCallKind, Protocol, Refusal, RefusalKind};
 use rollcall_core::model::names::RegisterId;
 use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call};
 use rollcall_core::protocol::nacos::response::NacosResponse;
 use rollcall_core::protocol::nacos::{GrpcMessage, Instance, NacosService, PersistentInstance};
 
+use crate::config::redaction::{redact, redact_echo};
 use crate::session::gateway::GatewayConnection;
 use crate::session::gateway::requests::accepted;
 
@@ -32,7 +33,7 @@ impl Nacos {
         let refuse = |code: u16, refusal: Refusal| {
             self.gateway
                 .refuse(Protocol::NacosGrpc, connection.peer, &refusal);
-            let message = refusal.message;
+            let message = redact_echo(&refusal.message);
             NacosResponse::Refused { code, message }
         };
         let NacosCall {
@@ -174,7 +175,8 @@ impl Nacos {
         }
         let grant = self.authorize(caller, Permission::Subscribe, service)?;
         let filter = self.instance_filter(clusters, false, false);
-        let list = self.subscribe_and_wait(connection, &grant, &id, filter, false);
+        let list =
+            self.subscribe_and_wait(connection, &grant, &id, filter, ListCallKind::Subscribe);
         list.await.map(NacosResponse::Subscribed)
     }
 }
@@ -251,5 +253,5 @@ fn describe(request: &Call) -> String {
             group.group, group.namespace, page.number, page.size
         ),
     };
-    text.chars().take(TRACED_CHARS).collect()
+    redact(&text).chars().take(TRACED_CHARS).collect()
 }

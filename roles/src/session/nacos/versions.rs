@@ -12,6 +12,7 @@ use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 
 use crate::admin::reply;
+use crate::config::redaction::redact_echo;
 use crate::session::gateway::HttpError;
 
 /// The v1 code for a heartbeat of an unknown instance. The client then registers it again.
@@ -114,8 +115,11 @@ impl NacosHttpCall {
         let NacosHttpResult {
             status,
             is_json,
-            body,
+            mut body,
         } = result;
+        if !status.is_success() {
+            body = redact_echo(&String::from_utf8_lossy(&body)).into();
+        }
         let kind = if is_json { reply::JSON } else { reply::TEXT };
         let mut response = match (self.api, status) {
             (ApiVersion::V1, _) => reply::typed(kind, body),

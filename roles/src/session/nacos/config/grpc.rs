@@ -16,6 +16,7 @@ use rollcall_core::protocol::nacos::config::{ConfigAction, ConfigName, ConfigReq
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
+use crate::config::redaction::redact_echo;
 use crate::session::gateway::GatewayConnection;
 use crate::session::nacos::Nacos;
 
@@ -82,7 +83,11 @@ impl Nacos {
         };
         Ok(performed.unwrap_or_else(|refusal| {
             self.gateway.refuse(caller.protocol, caller.peer, &refusal);
-            kind.failed(request_id, error_code(kind, refusal.kind), &refusal.message)
+            kind.failed(
+                request_id,
+                error_code(kind, refusal.kind),
+                &redact_echo(&refusal.message),
+            )
         }))
     }
 

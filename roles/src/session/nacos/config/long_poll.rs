@@ -11,6 +11,7 @@ use rollcall_core::protocol::nacos::config::{ConfigName, long_poll};
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse};
 
+use crate::config::redaction::redact_echo;
 use crate::session::gateway::{Gateway, HttpError};
 use crate::session::nacos::Nacos;
 use crate::session::nacos::http::{RoutedRequest, malformed};
@@ -70,7 +71,7 @@ impl Nacos {
 fn refuse(gateway: &Gateway, peer: SocketAddr, refusal: Refusal) -> HttpResponse {
     gateway.refuse(Protocol::NacosHttp, peer, &refusal);
     let HttpError(status, message) = refusal.into();
-    let mut response = text_response(status, message);
+    let mut response = text_response(status, redact_echo(&message));
     // A load balancer can then send the next poll to another node.
     let close = HeaderValue::from_static("close");
     response.headers_mut().insert(CONNECTION, close);

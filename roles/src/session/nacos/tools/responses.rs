@@ -11,6 +11,7 @@ use rollcall_io::http::{HttpBody, HttpResponse, Interrupted};
 use serde_json::{Value, json};
 
 use crate::admin::reply;
+use crate::config::redaction::redact_echo;
 use crate::runtime::messages::catalog::{CatalogBody, ToolErrorCode};
 
 /// What surrounds the data of a response.
@@ -96,6 +97,6 @@ pub(super) fn error(api: ToolApi, code: ToolErrorCode, refusal: &Refusal) -> Opt
         (ToolApi::V3, NamespaceExists) => (bad, 22_002, "namespace already exist"),
         (_, InvalidState) => (bad, 23_000, "illegal state"),
     };
-    let body = json!({"code": code, "message": message, "data": refusal.message});
+    let body = json!({"code": code, "message": message, "data": redact_echo(&refusal.message)});
     Some(reply::json_with(status, &body))
 }

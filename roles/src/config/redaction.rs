@@ -1,0 +1,103 @@
+//! Hides credentials in the text of logs, audit records, history, redirects and errors.
+//!
+//! Such text quotes requests, which may be malformed or carry a secret in the wrong place. A
+//! credential is therefore found by its name, by its shape or by its value, under any escaping.
+
+mod scan;
+#[cfg(test)]
+mod tests;
+
+use std::sync::{PoisonError, RwLock};
+
+use serde_json::Value;
+use zeroize::Zeroizing;
+
+use scan::Unescaped;
+
+/// What stands in for a credential.
+const MASK: &str = "***";
+
+/// The admin token and the cluster secret, unescaped. They can have any shape.
+static CONFIGURED: RwLock<Vec<Zeroizing<Vec<u8>>>> = RwLock::new(Vec::new());
+
+/// Makes [`redact`] hide a configured secret wherever it appears.
+pub(super) fn register_secret(secret: &str) {
+    let secret = Zeroizing::new(Unescaped::new(secret).bytes);
+    let mut configured = CONFIGURED.write().unwrap_or_else(PoisonError::into_inner);
+    if !secret.is_empty() && !configured.contains(&secret) {
+        configured.push(secret);
+    }
+}
+
+/// Hides the credentials in text for operators. Call it before truncating the text.
+pub(crate) fn redact(text: &str) -> String {
+    let configured = CONFIGURED.read().unwrap_or_else(PoisonError::into_inner);
+    redact_with(text, &configured)
+}
+
+/// Like [`redact`], for text that returns to its sender. It is not compared with the configured
+/// secrets, because the result would confirm a guess without the delay for wrong secrets.
+pub(crate) fn redact_echo(text: &str) -> String {
+    redact_with(text, &[])
+}
+
+/// Like [`redact`], for the value of a parameter or a field.
+pub(crate) fn redact_value(name: &str, value: &str) -> String {
+    if is_credential(name) {
+        return MASK.to_owned();
+    }
+    redact(value)
+}
+
+/// Like [`redact`], for JSON that must stay valid. The parser bounds the depth.
+pub(crate) fn redact_json(value: &mut Value) {
+    match value {
+        Value::String(text) => *text = redact(text),
+        Value::Array(values) => values.iter_mut().for_each(redact_json),
+        Value::Object(fields) => {
+            for (name, mut value) in std::mem::take(fields) {
+                if is_credential(&name) {
+                    value = MASK.into();
+                }
+                redact_json(&mut value);
+                fields.insert(redact(&name), value);
+            }
+        }
+        _ => (),
+    }
+}
+
+/// Like [`redact_echo`], for the target of a redirect or a link. Credential parameters are left
+/// out, and the others keep their spelling.
+pub(crate) fn redact_url(url: &str) -> String {
+    let (path, query) = url.split_once('?').unwrap_or((url, ""));
+    let kept = query.split('&').filter(|pair| {
+        let name = pair.split('=').next().unwrap_or_default();
+        !is_credential(name) && !name.eq_ignore_ascii_case("username")
+    });
+    let query = kept.map(redact_echo).collect::<Vec<_>>().join("&");
+    let separator = if query.is_empty() { "" } else { "?" };
+    format!("{}{separator}{query}", redact_echo(path))
+}
+
+fn is_credential(name: &str) -> bool {
+    scan::is_credential_name(&Unescaped::new(name).bytes)
+}
+
+fn redact_with(text: &str, secrets: &[Zeroizing<Vec<u8>>]) -> String {
+    let unescaped = Unescaped::new(text);
+    let mut found = unescaped.credentials();
+    found.extend(secrets.iter().flat_map(|it| unescaped.occurrences(it)));
+    found.sort_by_key(|range| range.start);
+    let (mut redacted, mut copied) = (String::with_capacity(text.len()), 0);
+    for range in found {
+        let [start, end] =
+            [range.start, range.end].map(|at| text.floor_char_boundary(unescaped.offsets[at]));
+        if start >= copied {
+            redacted.push_str(&text[copied..start]);
+            redacted.push_str(MASK);
+        }
+        copied = copied.max(end);
+    }
+    redacted + &text[copied..]
+}

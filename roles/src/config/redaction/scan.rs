@@ -1,0 +1,212 @@
+//! Finds credentials in arbitrary text, in linear time.
+
+use std::ops::Range;
+
+/// How the names of credentials end, in lower case and without punctuation.
+const NAME_ENDINGS: [&str; 16] = [
+    "password",
+    "passwd",
+    "pwd",
+    "secret",
+    "token",
+    "signature",
+    "authorization",
+    "cookie",
+    "credential",
+    "credentials",
+    "secretkey",
+    "accesskey",
+    "apikey",
+    "datakey",
+    "serveridentity",
+    "identityvalue",
+];
+/// The names that count in `Name: value`. Others, such as "token", also precede a colon in prose.
+const HEADER_NAMES: [&str; 5] = [
+    "authorization",
+    "cookie",
+    "password",
+    "accesstoken",
+    "spas-signature",
+];
+/// The length of 32 bytes in Base64: a key's secret, or the proof in a token.
+const SECRET_CHARS: usize = 43;
+/// The digits of the expiry in a login token.
+const EXPIRY_DIGITS: usize = 13;
+/// How far the `@` of a URL is looked for.
+const USERINFO_BYTES_MAX: usize = 512;
+
+/// Text with its percent and backslash escapes decoded, however deeply they are nested.
+pub(super) struct Unescaped {
+    pub(super) bytes: Vec<u8>,
+    /// Where each byte starts in the original text, and lastly where that ends.
+    pub(super) offsets: Vec<usize>,
+    /// How often each byte was escaped. A delimiter does not end a value that is escaped less.
+    depths: Vec<u8>,
+}
+
+impl Unescaped {
+    pub(super) fn new(text: &str) -> Self {
+        let (mut bytes, mut offsets, mut depths) = (Vec::new(), Vec::new(), Vec::new());
+        for (offset, byte) in text.bytes().enumerate() {
+            bytes.push(byte);
+            offsets.push(offset);
+            depths.push(0_u8);
+            while let Some((length, decoded)) = trailing_escape(&bytes) {
+                let at = bytes.len() - length;
+                (bytes[at], depths[at]) = (decoded, depths[at].saturating_add(1));
+                bytes.truncate(at + 1);
+                offsets.truncate(at + 1);
+                depths.truncate(at + 1);
+            }
+        }
+        offsets.push(text.len());
+        Self {
+            bytes,
+            offsets,
+            depths,
+        }
+    }
+
+    /// The positions of everything that has the name or the shape of a credential.
+    pub(super) fn credentials(&self) -> Vec<Range<usize>> {
+        let (mut found, mut at) = (Vec::new(), 0);
+        while at < self.bytes.len() {
+            let range = match &self.bytes[at..] {
+                [b':', b'/', b'/', ..] => self.userinfo(at + 3),
+                [b':', ..] => self.token_proof(at).or_else(|| self.named_value(at)),
+                [b'=', ..] => self.named_value(at),
+                rest if rest.starts_with(b"Bearer ") || rest.starts_with(b"Basic ") => {
+                    Some(self.value(at, self.depths[at]))
+                }
+                _ => self.key_secret(at),
+            };
+            let range = range.filter(|it| !it.is_empty());
+            at = range.as_ref().map_or(at + 1, |it| it.end);
+            found.extend(range);
+        }
+        found
+    }
+
+    /// The positions of a secret. A form parser may have turned its `+` into a space.
+    pub(super) fn occurrences(&self, secret: &[u8]) -> impl Iterator<Item = Range<usize>> {
+        let is_same = |(a, b): (&u8, &u8)| a == b || matches!((a, b), (b' ', b'+'));
+        let windows = self.bytes.windows(secret.len()).enumerate();
+        let found = windows.filter(move |(_, window)| window.iter().zip(secret).all(is_same));
+        found.map(|(at, window)| at..at + window.len())
+    }
+
+    /// The value in `name=value`, `"name": value` or `Name: value`.
+    fn named_value(&self, separator: usize) -> Option<Range<usize>> {
+        let before = &self.bytes[..separator];
+        let end = before.iter().rposition(|it| !b" +\"'[]".contains(it))? + 1;
+        let name = before[..end]
+            .rsplit(|it| !is_word(*it) && *it != b'.')
+            .next()?;
+        let is_quoted = before[end..].iter().any(|it| b"\"'".contains(it));
+        let (next, depth) = (separator + 1, self.depths[separator]);
+        let start = self.find(next, |byte, _| byte != b' ');
+        if self.bytes[separator] == b'=' || is_quoted {
+            // In `name= other`, the value is empty.
+            let start = if end == separator { next } else { start };
+            return is_credential_name(name).then(|| self.value(start, depth));
+        }
+        let mut headers = HEADER_NAMES.iter();
+        let is_header = start > next && headers.any(|it| name.eq_ignore_ascii_case(it.as_bytes()));
+        is_header.then(|| self.value(start, depth))
+    }
+
+    /// The value at `start`, without its quotes or its authentication scheme.
+    fn value(&self, start: usize, depth: u8) -> Range<usize> {
+        let until = |from, ends: &[u8], depth| {
+            from..self.find(from, |byte, its_depth| {
+                its_depth <= depth && ends.contains(&byte)
+            })
+        };
+        let scheme = ["bearer ", "basic "].into_iter().find(|scheme| {
+            let given = self.bytes.get(start..start + scheme.len());
+            given.is_some_and(|it| it.eq_ignore_ascii_case(scheme.as_bytes()))
+        });
+        let start = scheme.map_or(start, |it| {
+            self.find(start + it.len(), |byte, _| byte != b' ')
+        });
+        let is_assigned = self.bytes[..start].ends_with(b"=");
+        match self.bytes[start..] {
+            // The text has been redacted before.
+            [b'*', b'*', b'*', b'"' | b':' | b' ' | b'&', ..] => start..start,
+            [quote @ (b'"' | b'\''), ..] if !is_assigned || self.depths[start] <= depth => {
+                until(start + 1, &[quote, b'\n'], self.depths[start])
+            }
+            [b'[' | b'{', ..] if !is_assigned => until(start, b"\n", depth),
+            _ => until(start, b"&\" \n", depth),
+        }
+    }
+
+    /// The `user:password` of the URL whose authority begins at `start`.
+    fn userinfo(&self, start: usize) -> Option<Range<usize>> {
+        let is_inside = |at: &usize| {
+            self.depths[*at] > self.depths[start - 1] || !b"/?#\" \n".contains(&self.bytes[*at])
+        };
+        let authority = (start..self.bytes.len())
+            .take(USERINFO_BYTES_MAX)
+            .take_while(is_inside);
+        Some(start..authority.filter(|at| self.bytes[*at] == b'@').last()?)
+    }
+
+    /// The proof after `:EXPIRY:` in a login token. An error may quote only the start of it.
+    fn token_proof(&self, colon: usize) -> Option<Range<usize>> {
+        let start = colon + EXPIRY_DIGITS + 2;
+        let expiry = self.bytes.get(colon + 1..start)?.strip_suffix(b":")?;
+        let proof = start..self.find(start, |byte, _| !is_word(byte));
+        let is_long = proof.len() > SECRET_CHARS / 2;
+        (is_long && expiry.iter().all(u8::is_ascii_digit)).then_some(proof)
+    }
+
+    /// A word that is 32 random bytes in Base64. The counts tell it from a long name, and miss
+    /// about one secret in 100,000.
+    fn key_secret(&self, start: usize) -> Option<Range<usize>> {
+        if self.bytes[..start].last().is_some_and(|it| is_word(*it)) {
+            return None;
+        }
+        let word = &self.bytes[start..self.find(start, |byte, _| !is_word(byte))];
+        let count = |class: fn(&u8) -> bool| word.iter().filter(|it| class(it)).count();
+        let is_secret = word.len() == SECRET_CHARS
+            // The last character holds only four bits.
+            && b"AEIMQUYcgkosw048".contains(word.last()?)
+            && count(u8::is_ascii_uppercase) >= 4
+            && (4..=31).contains(&count(u8::is_ascii_lowercase));
+        is_secret.then_some(start..start + SECRET_CHARS)
+    }
+
+    /// The first position from `start` whose byte and depth match, or else the end.
+    fn find(&self, start: usize, matches: impl Fn(u8, u8) -> bool) -> usize {
+        let end = self.bytes.len();
+        let found = (start..end).find(|at| matches(self.bytes[*at], self.depths[*at]));
+        found.unwrap_or(end)
+    }
+}
+
+/// Whether a parameter, a header or a field with this name holds a credential.
+pub(super) fn is_credential_name(name: &[u8]) -> bool {
+    let letters = name.iter().filter(|it| it.is_ascii_alphabetic());
+    let name: Vec<u8> = letters.map(u8::to_ascii_lowercase).collect();
+    matches!(&name[..], b"ak" | b"sk")
+        || NAME_ENDINGS.iter().any(|it| name.ends_with(it.as_bytes()))
+}
+
+fn is_word(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')
+}
+
+/// The length and the meaning of the escape that `bytes` ends with.
+fn trailing_escape(bytes: &[u8]) -> Option<(usize, u8)> {
+    let digit = |byte: u8| char::from(byte).to_digit(16);
+    let hex = |high, low| u8::try_from(digit(high)? * 16 + digit(low)?).ok();
+    match *bytes {
+        [.., b'\\', byte @ (b'\\' | b'"' | b'\'' | b'/')] => Some((2, byte)),
+        [.., b'\\', b'n' | b'r' | b't'] => Some((2, b' ')),
+        [.., b'\\', b'u', b'0', b'0', high, low] => Some((6, hex(high, low)?)),
+        [.., b'%', high, low] => Some((3, hex(high, low)?)),
+        _ => None,
+    }
+}
