@@ -3,6 +3,7 @@
 mod applications;
 mod config_clients;
 mod connections;
+mod lookups;
 mod operators;
 mod updates;
 

@@ -262,7 +262,7 @@ static NACOS_GO: NativeDriver = NativeDriver {
     what: "the Go client",
     tools: &["go"],
     folder: "go",
-    sources: &["go.mod", "go.sum", "main.go", "config.go"],
+    sources: &["go.mod", "go.sum", "main.go", "config.go", "lookups.go"],
     build: &["build", "-o", "target/driver", "."],
     output: "target/driver",
     built: OnceLock::new(),

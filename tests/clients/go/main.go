@@ -119,6 +119,9 @@ func (d *driver) perform(command *command) error {
 		instances, err := d.naming.SelectAllInstances(vo.SelectAllInstancesParam{ServiceName: service})
 		say(event{Event: "peek", Name: command.Name, Zones: clusters(instances)})
 		return err
+	case "look_up":
+		d.lookUp(command.Values)
+		return nil
 	case "services":
 		services, err := d.naming.GetAllServicesInfo(vo.GetAllServiceInfoParam{PageNo: 1, PageSize: 1000})
 		say(event{Event: "services", Name: command.Name, Zones: map[string][]string{"all": services.Doms}})

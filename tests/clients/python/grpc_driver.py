@@ -17,6 +17,7 @@ from v2.nacos.common.client_config import TLSConfig
 
 from commands import clusters, instance, obey, say
 from grpc_config import ConfigCommands
+from grpc_lookups import LookupCommands
 
 # An instance with this among its metadata outlives its client.
 PERSISTENT = 'persistent'
@@ -35,7 +36,7 @@ def told(instances):
     return clusters((it.clusterName, it.ip, it.port, it.metadata) for it in instances)
 
 
-class Driver(ConfigCommands):
+class Driver(ConfigCommands, LookupCommands):
     def __init__(self):
         self.naming = None
         self.names = {}

@@ -24,6 +24,7 @@ public class NacosDriver extends Commanded {
     private final Map<String, Registration> registrations = new ConcurrentHashMap<>();
     private final Properties properties = new Properties();
     private final NacosConfigCommands configs = new NacosConfigCommands(this);
+    private final NacosLookupCommands lookups = new NacosLookupCommands(this, properties);
     private NamingMaintainService maintenance;
     NamingService naming;
 
@@ -43,6 +44,8 @@ public class NacosDriver extends Commanded {
                 case "update" -> update(command);
                 case "peek" -> peek(command);
                 case "services" -> services(command);
+                case "look_up" -> lookups.lookUp(values(command));
+                case "look_up_and_register" -> lookups.lookUpAndRegister(command);
                 default -> configs.perform(command);
             }
         } catch (NacosException e) {
@@ -142,7 +145,7 @@ public class NacosDriver extends Commanded {
         return registration;
     }
 
-    private static Instance instance(String text) {
+    static Instance instance(String text) {
         String[] parts = text.split("\\?", 2);
         int colon = parts[0].lastIndexOf(':');
         Instance instance = new Instance();
@@ -157,7 +160,7 @@ public class NacosDriver extends Commanded {
         return instance;
     }
 
-    private static JsonObject list(String kind, String name, List<Instance> instances) {
+    static JsonObject list(String kind, String name, List<Instance> instances) {
         Map<String, List<String>> clusters = new TreeMap<>();
         for (Instance instance : instances) {
             StringBuilder text = new StringBuilder(instance.getIp() + ":" + instance.getPort());
