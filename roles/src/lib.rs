@@ -39,7 +39,7 @@ pub use {
     session::connections,
 };
 
-/// Version, platform and kind of build: `0.1.0 (linux x86_64, release)`.
+/// Version, commit if known, platform and kind of build: `0.2.0+1a2b3c4d (linux x86_64, release)`.
 pub fn version() -> &'static str {
     static VERSION: OnceLock<String> = OnceLock::new();
     VERSION.get_or_init(|| {
@@ -49,6 +49,7 @@ pub fn version() -> &'static str {
         } else {
             "release"
         };
-        format!("{} ({OS} {ARCH}, {kind})", env!("CARGO_PKG_VERSION"))
+        let release = runtime::release::Release::current();
+        format!("{release} ({OS} {ARCH}, {kind})")
     })
 }

@@ -12,5 +12,6 @@ pub(crate) mod messages;
 pub(crate) mod node_guard;
 pub(crate) mod port_hint;
 pub(crate) mod printable;
+pub(crate) mod release;
 pub mod systemd;
 pub(crate) mod tls;

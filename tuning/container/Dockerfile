@@ -4,6 +4,8 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
+# The commit for `rollcall --version`, because .git is not copied.
+ARG ROLLCALL_COMMIT
 RUN tuning/container/files "$(tuning/package/program)" / && \
     tuning/package/contents /image/usr/share/doc/rollcall/rollcall.cdx.json
 

@@ -7,6 +7,7 @@ use serde::Deserialize;
 use crate::cli::output::Output;
 use crate::cli::table::table;
 use crate::runtime::admin_client::AdminClient;
+use crate::runtime::release::Release;
 
 pub use crate::runtime::admin_client::Error as StatusError;
 
@@ -146,12 +147,21 @@ pub(crate) struct NodeStatus {
     clients_at: Option<String>,
     version: String,
     #[serde(default)]
+    commit: Option<String>,
+    #[serde(default)]
     pub(crate) slots: Option<NodeSlots>,
     /// `None` if the node does not respond.
     pub(crate) counts: Option<ParsedCounts>,
 }
 
 impl NodeStatus {
+    fn release(&self) -> Release<'_> {
+        Release {
+            version: &self.version,
+            commit: self.commit.as_deref(),
+        }
+    }
+
     /// Its name and address, as messages show it.
     pub(crate) fn label(&self) -> String {
         format!("{} ({})", self.name, self.address)
@@ -409,7 +419,7 @@ impl ClusterStatus {
             count(|counts| counts.clients),
             count(|counts| counts.publishers),
             count(|counts| counts.subscribers),
-            node.version.clone(),
+            node.release().to_string(),
         ];
         cells.map(|cell| {
             if cell.is_empty() {
@@ -428,7 +438,7 @@ mod tests {
     const TWO_OF_THREE: &str = r#"{"cluster":"prod","id":"07","node":"01","epoch":5,"place":9,"leader":"02","inStep":true,
         "raft":{"term":3,"voters":["01","02","03","04"],"addresses":{"03":"10.0.0.3:9614"}},"troubles":[],"nodes":[
         {"id":"01","name":"a","roles":"session,data,meta","leads":false,"address":"10.0.0.1:9614","clientsAt":"10.0.0.1:9600","version":"1.0","counts":{"clients":1,"publishers":2,"subscribers":3}},
-        {"id":"02","name":"b","roles":"meta","leads":true,"address":"10.0.0.2:9614","clientsAt":null,"version":"1.0","counts":null}]}"#;
+        {"id":"02","name":"b","roles":"meta","leads":true,"address":"10.0.0.2:9614","clientsAt":null,"version":"1.0","commit":"1a2b3c4d","counts":null}]}"#;
 
     #[test]
     fn the_table_lists_nodes_and_faults_name_missing_and_unresponsive_ones() {
@@ -444,6 +454,8 @@ mod tests {
         assert_eq!(lines.len(), 4, "{table}");
         assert!(lines[2].contains("voter"), "{table}");
         assert!(lines[3].contains("leader"), "{table}");
+        assert!(lines[2].trim_end().ends_with(" 1.0"), "{table}");
+        assert!(lines[3].ends_with(" 1.0+1a2b3c4d"), "{table}");
         assert_eq!(
             status.faults(),
             [

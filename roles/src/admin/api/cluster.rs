@@ -19,6 +19,7 @@ use crate::admin::reply::ApiError;
 use crate::admin::{faults, gather, params, reply};
 use crate::config::COPIES;
 use crate::meta::raft::RaftStatus;
+use crate::runtime::release::Release;
 
 /// `/api/cluster`: the nodes, the leader, and the counts of each node that responds. Ids are
 /// strings, because some JSON parsers lose precision on 64-bit numbers.
@@ -37,10 +38,14 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
     };
     let Some(cluster) = node.cluster() else {
         let (counts, faults) = (gather::counts(node).await.ok(), faults_of(None, &[]));
+        let release = Release::current();
         let standalone = json!({
             "cluster": null, "ready": is_ready, "troubles": troubles, "healthy": faults.is_empty(), "faults": faults,
             "runtime": facts.runtime, "warnings": &*facts.warnings,
-            "nodes": [{ "state": faults::own_state(&facts), "version": env!("CARGO_PKG_VERSION"), "roles": facts.roles.to_string(), "counts": counts.map(counts_json) }],
+            "nodes": [{
+                "state": faults::own_state(&facts), "version": release.version, "commit": release.commit,
+                "roles": facts.roles.to_string(), "counts": counts.map(counts_json),
+            }],
         });
         return reply::json(&standalone);
     };
@@ -294,6 +299,7 @@ fn entry(line: &NodeLine<'_>, counts: Option<&CoreCounts>, cluster: &ClusterFact
         let is_leaving = slots.leaving.contains(&member.id);
         json!({ "owned": owned, "copied": copied, "leaving": is_leaving })
     });
+    let release = Release::parse(member.release());
     json!({
         "id": hex(member.id.0),
         "name": member.name,
@@ -307,7 +313,8 @@ fn entry(line: &NodeLine<'_>, counts: Option<&CoreCounts>, cluster: &ClusterFact
         "zone": member.zone,
         "weight": member.weight,
         "failureDomain": member.failure_domain(),
-        "version": member.release(),
+        "version": release.version,
+        "commit": release.commit,
         "slots": held,
         "counts": counts.copied().map(counts_json),
     })

@@ -12,6 +12,7 @@ use crate::admin::node::{AdminNode, ClusterFacts};
 use crate::admin::peer_query::CatalogPeerQuery;
 use crate::admin::readiness;
 use crate::runtime::messages::catalog::MemberSelection;
+use crate::runtime::release::Release;
 
 use super::context::{Context, Pieces, ask, unavailable};
 
@@ -130,7 +131,7 @@ async fn of_cluster(
                 .or(is_self.then_some(local.port())),
             state: state(is_ready),
             zone: Some(record.zone.to_string()),
-            version: Some(record.release().to_owned()),
+            version: Some(Release::parse(record.release()).version.to_owned()),
             is_self,
         });
     }
