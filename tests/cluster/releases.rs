@@ -8,11 +8,19 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rollcall_tests::program::binary;
-use rollcall_tests::{Rollcall, http};
+use rollcall_tests::{Options, Rollcall, http};
 
 mod data;
 mod exposed;
 mod interfaces;
+
+/// Some recordings have persistent instances outside this host, which a test must not probe.
+const PROBES: (&str, &str) = ("nacos.probe_networks", "127.200.9.0/24");
+
+/// The options of a standalone node that gets recorded data or requests.
+fn node_options(cores: usize) -> Options {
+    Options::cores(cores).with_nacos().set(PROBES.0, PROBES.1)
+}
 
 /// The folder of each recorded release that has `entry`. At least one must have it.
 fn releases_with(entry: &str) -> Vec<PathBuf> {

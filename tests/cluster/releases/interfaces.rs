@@ -8,7 +8,7 @@ use std::process::Command;
 use rollcall_tests::{Certificates, Options, Rollcall, http};
 use serde_json::Value as Json;
 
-use super::{assert_exports, entries, read, releases_with, rollcall, stdout};
+use super::{assert_exports, entries, node_options, read, releases_with, rollcall, stdout};
 
 /// One line of `settings.txt`.
 struct Setting<'a> {
@@ -153,7 +153,7 @@ fn the_example_and_the_profiles_of_every_release_are_valid() {
 #[test]
 fn every_recorded_route_is_served_on_its_port() {
     for release in releases_with("routes.txt") {
-        let node = Rollcall::with(Options::cores(1).with_nacos());
+        let node = Rollcall::with(node_options(1));
         let address = |port: &str| match port {
             "session" => node.addresses.session,
             "meta" => node.addresses.meta,

@@ -7,6 +7,7 @@ Usage: record.py BINARY FOLDER. See README.md beside this file.
 import contextlib
 import json
 import re
+import signal
 import socket
 import struct
 import subprocess
@@ -24,25 +25,35 @@ MODEL = "com.alipay.sofa.registry.core.model."
 CLUSTER, SECRET = "prod", "correct-horse-battery-staple"
 # Restored nodes dial the stored addresses for a moment, so no real node may use this port.
 LINK_PORT = 19614
+STOP = [signal.SIGTERM]
+# All nodes are paused first, so that none reacts to the end of another.
+KILL = [signal.SIGSTOP, signal.SIGKILL]
 # Labels whose values depend on the run.
-VARYING_LABELS = {"core", "le", "version", "node", "peer", "name", "status"}
-# A valid value for each placeholder in the help. Any other gets "x".
+VARYING_LABELS = {"core", "le", "runtime", "version", "node", "peer", "name", "status"}
+# A valid value for each flag or placeholder in the help. Any other gets "x".
 SAMPLES = {
+    "--for": "node",
+    "--runtime": "epoll",
+    "ACTION": "pause",
     "ADDR": "127.0.0.1:9615",
-    "ADDRESS": "10.0.0.7",
+    "ADDRESS": "10.0.0.7:12200",
+    "DURATION": "1",
     "FILTER": "info",
     "FORMAT": "json",
     "IP": "127.0.0.1",
     "KIND": "plain",
+    "MD5": "5d41402abc4b2a76b9719d911017c592",
     "MS": "1",
     "N": "1",
+    "POLICY": "skip",
     "PORT,…": "bolt",
     "ROLE,…": "session",
+    "ROLE": "read",
     "SECONDS": "1",
     "SHELL": "bash",
-    "WHAT": "read",
-    "WHOM": "node",
-    "WISH": "pause",
+    "TIME": "1h",
+    "TYPE": "text",
+    "WEIGHT": "1",
 }
 
 
@@ -69,8 +80,11 @@ def commands(path=()):
     usage = re.search(r"^Usage: (.*)", text, re.MULTILINE)[1]
     usage = re.sub(r"--\S+ <[^>]+>|<COMMAND>", "", usage)
     positional = [SAMPLES.get(name, "x") for name in re.findall("<([^>]+)>", usage)]
-    found = re.findall(r"^ {6}(--[a-z-]+)(?: <([^>]+)>)?", text, re.MULTILINE)
-    options = [f"{it} {SAMPLES.get(kind, 'x')}" if kind else it for it, kind in found]
+    found = re.findall(r"^ {6}(--[a-z0-9-]+)(?: <([^>]+)>)?", text, re.MULTILINE)
+    options = [
+        f"{flag} {SAMPLES.get(flag) or SAMPLES.get(kind, 'x')}" if kind else flag
+        for flag, kind in found
+    ]
     yield [*path, *positional], options
     for name in re.findall(r"^  (\S+)", listed[1] if listed else "", re.MULTILINE):
         if name != "help":
@@ -126,6 +140,24 @@ def publish(host, services, value):
     return connection
 
 
+def fill_configs(node):
+    """Store config entries: a replaced one, one in a namespace, and a deleted one."""
+    run("config", "set", "orders.yaml", "timeout: 1", *node)
+    details = ["--app", "shop", "--description", "délais"]
+    run("config", "set", "orders.yaml", "timeout: 2\nname: café\n", *details, *node)
+    run("config", "set", "limit", "500", "--namespace", "dev", "--group", "SHOP", *node)
+    run("config", "set", "deleted", "gone", *node)
+    run("config", "delete", "deleted", *node)
+
+
+def fill_overrides(node, service, providers):
+    """Override two of three providers, and return the values that stay listed."""
+    offline, weighted, unchanged = providers
+    run("instance", "offline", service, offline, "--pin", *node)
+    run("instance", "weight", service, weighted, "3", *node)
+    return [f"{weighted}?weight=3", unchanged]
+
+
 def fill(hosts):
     """Store one of everything, and return what a later release must find."""
     meta, nacos = f"http://{hosts[0]}:9615", f"http://{hosts[-1]}:8848/nacos/v1/ns"
@@ -135,10 +167,18 @@ def fill(hosts):
         publish(hosts[number % len(hosts)], services, provider)
         for number, provider in enumerate(providers)
     ]
+    # Without probes, the health of the instances does not depend on the test host.
+    http("POST", f"{nacos}/service?serviceName=database")
+    checker = {
+        "serviceName": "database",
+        "clusterName": "DEFAULT",
+        "healthChecker": json.dumps({"type": "NONE"}),
+    }
+    http("PUT", f"{nacos}/cluster?{urllib.parse.urlencode(checker)}")
     for number in (1, 2):
         instance = {
             "serviceName": "database",
-            "ip": f"10.0.2.{number}",
+            "ip": f"127.200.2.{number}",
             "port": 5432,
             "weight": number,
             "ephemeral": "false",
@@ -159,21 +199,30 @@ def fill(hosts):
     form = "application/x-www-form-urlencoded"
     http("POST", f"{meta}/api/clientManager/clientOff", "ips=10.0.0.7", form)
     http("GET", f"{meta}/renewSwitch/data/disable")
-    add_key = ["access", "add-key", "--anyway", "--http", f"{hosts[0]}:9615"]
-    run(*add_key, "anonymous", "--publish", "com.example.*", "--subscribe", "*")
-    added = run(*add_key, "orders", "--publish", "orders*", "--may", "read")
+    node = ["--http", f"{hosts[0]}:9615"]
+    fill_configs(node)
+    lists = dict.fromkeys(services, providers)
+    lists[services[0]] = fill_overrides(node, services[0], providers)
+    add_key = ["access", "add-key", "--anyway", *node]
+    run(*add_key, "anonymous", "--publish", "com.example.*,database", "--subscribe", "*")
+    configs = ["--read-config", "*", "--write-config", "orders*"]
+    added = run(*add_key, "orders", "--publish", "orders*", "--may", "read", *configs)
     time.sleep(3)
-    for service in services:
+    for service, values in lists.items():
         listed = http("GET", f"http://{hosts[0]}:9603/v1/services/{service}")
-        assert all(provider in listed for provider in providers), listed
+        assert all(value in listed for value in values), listed
     expected = {
-        "lists": dict.fromkeys(services, providers),
+        "lists": lists,
+        "scale": json.loads(http("GET", f"{meta}/api/nacos/last-ref-time"))["scale"],
+        "overrides": json.loads(http("GET", f"{meta}/api/instances/overrides")),
+        "history": json.loads(http("GET", f"{meta}/api/history"))["entries"],
         "secret": added.split()[-1],
         "keys": json.loads(http("GET", f"{meta}/api/access")),
         "instances": json.loads(
             http("GET", f"{nacos}/instance/list?serviceName=database")
         )["hosts"],
     }
+    assert len(expected["instances"]) == 2, expected["instances"]
     return expected, connections
 
 
@@ -192,17 +241,17 @@ def series(host):
     return found
 
 
-def record_data(kind, hosts, flags):
-    """Fill the nodes, stop them, and return their metric series."""
+def record_data(kind, hosts, flags, signals):
+    """Fill the nodes, end them with the signals, and return their metric series."""
     folder = FOLDER / kind
     folder.mkdir()
     with contextlib.ExitStack() as stack:
         nodes = []
         for number, host in enumerate(hosts):
             words = [BINARY, "--bind", host, "--node-name", f"n{number}", *flags]
-            words += ["--data-dir", folder / f"n{number}", "--log", "warn"]
+            words += ["--data-dir", f"n{number}", "--log", "warn"]
             words += ["--cluster-listen", f"{host}:{LINK_PORT}"]
-            nodes.append(stack.enter_context(subprocess.Popen(words)))
+            nodes.append(stack.enter_context(subprocess.Popen(words, cwd=folder)))
             stack.callback(nodes[-1].kill)
         time.sleep(3)
         address = f"{hosts[0]}:9615"
@@ -215,10 +264,11 @@ def record_data(kind, hosts, flags):
         (folder / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
         (folder / "backup.json").write_text(run("backup", "--http", address))
         found = set.intersection(*map(series, hosts))
+        for number in signals:
+            for node in nodes:
+                node.send_signal(number)
         for node in nodes:
-            node.terminate()
-        for node in nodes:
-            assert node.wait(60) == 0
+            assert node.wait(60) == (0 if signals == STOP else -signal.SIGKILL)
         for connection in connections:
             connection.close()
     return found
@@ -238,12 +288,14 @@ def main():
         secret.write_text(SECRET)
         common = ["--drain-ms", "0", "--cores"]
         flags = [*common, "2", "--config", config]
-        single = record_data("single", ["127.0.0.1"], flags)
+        single = record_data("single", ["127.0.0.1"], flags, STOP)
+        record_data("single-killed", ["127.0.0.1"], flags, KILL)
         hosts = [f"127.200.0.{number}" for number in (1, 2, 3)]
         meta = ",".join(f"{host}:{LINK_PORT}" for host in hosts)
         flags = [*common, "1", "--cluster", CLUSTER, "--meta", meta]
         flags += ["--cluster-secret-file", secret]
-        cluster = record_data("cluster", hosts, flags)
+        cluster = record_data("cluster", hosts, flags, STOP)
+        record_data("cluster-killed", hosts, flags, KILL)
     (FOLDER / "metrics.txt").write_text("\n".join(sorted(single)) + "\n")
     (FOLDER / "cluster/metrics.txt").write_text(
         "\n".join(sorted(cluster - single)) + "\n"
