@@ -176,7 +176,7 @@ impl Data {
     ) {
         self.state.datums.index_by_slot(table.count());
         self.state.count_names();
-        self.state.retention.enter_cluster();
+        self.state.retention.enter_cluster(now.monotonic);
         let cluster = Box::new(ShardCluster::new(
             identity,
             table,
@@ -361,6 +361,16 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
     fn on_request(&mut self, now: Now, session: NodeCore, request: ToData, out: &mut Vec<Effect>) {
         let slot = self.topology.slot_of(request.data_info_id());
         let (token, refused) = match request {
+            // The check of a listed lease costs no replication and no journal record.
+            ToData::Put {
+                data_info_id,
+                publisher,
+                token,
+            } if publisher.holder.connect_id.is_gateway()
+                && self.state.is_listed(&data_info_id, &publisher) =>
+            {
+                (token, None)
+            }
             ToData::Put {
                 data_info_id,
                 publisher,
@@ -435,8 +445,12 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             _ => ListChange::Unchanged,
         };
         self.state.stats.registrations_stale += u64::from(matches!(change, ListChange::Unchanged));
-        let cause = cause.filter(|_| matches!(change, ListChange::Put { old: Some(_), .. }));
-        let cause = cause.unwrap_or(Cause::Registered);
+        let cause = match change {
+            ListChange::Put { old: Some(_), .. } => cause.unwrap_or(Cause::Registered),
+            // A hidden claim has replaced the listed one of an earlier incarnation.
+            ListChange::Removed { .. } => Cause::Resync,
+            _ => Cause::Registered,
+        };
         self.commit(now, &data_info_id, change, cause);
         if !matches!(predecessor, ListChange::Unchanged) {
             self.commit(now, &data_info_id, predecessor, Cause::ClientRestarted);

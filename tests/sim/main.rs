@@ -390,6 +390,25 @@ fn a_restart_is_silent_only_with_kept_versions_and_resumed_replicas() {
     assert!(run(Some(OmittedRule::ReplicasResumed)).is_err_and(|it| it.ends_with("a snapshot")));
 }
 
+#[test]
+fn a_power_loss_of_any_nodes_shortens_no_list() {
+    let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(0);
+    let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(24) as usize;
+    let seeds = (first..).filter(|&seed| owners::is_fit_for_power_losses(Scenario::of(seed)));
+    let failure = |seed| owners::run_power_losses(seed, None).err();
+    let failures: Vec<_> = seeds.take(count).filter_map(failure).collect();
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn a_power_loss_shortens_lists_if_unsynced_journals_are_discarded() {
+    let seeds = (0..).filter(|&seed| owners::is_fit_for_power_losses(Scenario::of(seed)));
+    let run = |seed| owners::run_power_losses(seed, Some(OmittedRule::UnsyncedJournalsCount));
+    let mut failures = seeds.take(8).filter_map(|seed| run(seed).err());
+
+    assert!(failures.any(|it| it.ends_with("although it was on disk")));
+}
+
 /// Runs the first worlds that have a feature.
 fn clusters_hold_with(count: usize, has_it: impl Fn(Scenario) -> bool) {
     let seeds = (0..).filter(|&seed| has_it(Scenario::of(seed)));
@@ -469,6 +488,7 @@ fn may_need(rule: OmittedRule, world: Scenario) -> bool {
         OmittedRule::CopiesRecorded => world.has_odd_copies,
         OmittedRule::FollowedAgain => world.has_remote_center,
         OmittedRule::PreviousReplicasFirst => world.has_storms && world.outage.is_none(),
+        OmittedRule::UnsyncedJournalsCount => world.has_disk_faults,
         OmittedRule::PreviousReplicasQueried => {
             (world.has_storms || world.has_late_storms) && world.outage.is_none()
         }
@@ -541,6 +561,7 @@ omitted! {
     level_only: InSyncOnly at 180,
     declared_anew: SessionRejoins at 11,
     keepers_first: PreviousReplicasFirst at 53,
+    unsynced_journals_count: UnsyncedJournalsCount at 1392,
     keepers_asked: PreviousReplicasQueried at 38,
     shown_declared: CachedListsResynced at 82,
     removed_declared: RemovalsResynced at 772,

@@ -22,6 +22,7 @@ mod nodes;
 mod omissions;
 mod operators;
 mod outages;
+mod power_losses;
 mod processes;
 mod pushes;
 mod remote_center;
@@ -43,6 +44,7 @@ use rollcall_core::support::tables::Seed;
 use nodes::ClusterWorld;
 
 pub(crate) use omissions::OmittedRule;
+pub(crate) use power_losses::{is_fit_for_power_losses, run_power_losses};
 pub(crate) use restarts::{is_fit_for_restarts, run_restarts};
 pub(crate) use scenario::{OutageKind, Scenario};
 

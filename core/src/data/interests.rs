@@ -35,15 +35,14 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
         };
         let data_info_id = &interest.data_info_id;
         let datum = writer.state.datums.get_or_insert(data_info_id);
-        if let Some(grace) = writer.state.retention.restart_grace_mut()
-            && grace.withholds(datum)
-        {
-            return grace.defer_interest(interest.session, interest.data_info_id, have);
-        }
+        let may_be_older = writer.topology.may_lack_last_changes(data_info_id, datum);
         if have > datum.version() && (!datum.was_never_published() || T::IS_CLUSTER) {
             // Subscribers hold a higher version, so the list needs one above it. The exception is
             // a service unknown to a single node, which may have lost it.
             writer.renew(now, data_info_id);
+        }
+        if may_be_older && let Some(withheld) = &mut writer.state.retention.withheld {
+            return withheld.defer(interest);
         }
         writer.restart().renew_if_uncertain(now, data_info_id);
         let state = &mut *writer.state;
@@ -81,8 +80,8 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
         let state = &mut *self.writer.state;
         let pending = &mut state.outbox.interests;
         pending.retain(|interest| !interest.matches(session, data_info_id));
-        if let Some(grace) = state.retention.restart_grace_mut() {
-            grace.cancel_interest(session, data_info_id);
+        if let Some(withheld) = &mut state.retention.withheld {
+            withheld.cancel(session, data_info_id);
         }
         self.writer.topology.cancel_interest(session, data_info_id);
         let Some(datum) = state.datums.get_mut(data_info_id) else {

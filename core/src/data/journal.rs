@@ -159,9 +159,21 @@ impl Journal {
         self.complete_in_boot == self.options.boot_id
     }
 
+    /// Whether the replayed journal may lack more than its last changes, because it was damaged or
+    /// writes had failed. A high version of a list then does not prove that the list is whole.
+    pub(super) fn has_gap(&self) -> bool {
+        !self.is_complete() && self.complete_in_boot == NO_BOOT_ID
+    }
+
+    /// Whether the shard starts with the lists of its previous incarnation. Even an incomplete
+    /// journal may be the best copy in the cluster.
+    pub fn restores_lists(&self) -> bool {
+        self.options.durability != Durability::Off
+    }
+
     /// Whether everything that was pushed survives a restart.
     pub fn survives_restart(&self) -> bool {
-        self.options.durability != Durability::Off && self.is_complete()
+        self.restores_lists() && self.is_complete()
     }
 
     /// Records that the shard has recovered what may have been missing, so the next start is a

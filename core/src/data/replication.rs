@@ -59,6 +59,7 @@ use digests::DigestChecker;
 use dirty::RetainedPut;
 use inheritance::VersionKeeper;
 use ownership::SessionInput;
+use previous_replicas::OwnCopy;
 use repairs::RepairHandler;
 use replica::{ReplicaProgress, ReplicaUpdate};
 use streams::StreamSender;
@@ -323,7 +324,12 @@ impl<'a> Replicator<'a> {
         above: DatumVersion,
         out: &mut Vec<Effect>,
     ) {
-        let datums = &self.state.datums;
+        let (datums, has_replica) = (&self.state.datums, self.cluster.roles(slot).has_replica());
+        // A damaged list must not replace an intact one, so it gets the lowest version.
+        let version_max = match OwnCopy::of(&self.state.journal, has_replica) {
+            OwnCopy::Damaged => DatumVersion::UNKNOWN.successor(),
+            OwnCopy::AsRecorded | OwnCopy::Unsynced => DatumVersion::MAX,
+        };
         let lists = datums
             .ids_in_slot(slot)
             .into_iter()
@@ -333,7 +339,7 @@ impl<'a> Replicator<'a> {
                     .filter(|it| it.version() > above)?;
                 Some(VisibleList {
                     data_info_id,
-                    version: datum.version(),
+                    version: datum.version().min(version_max),
                     publishers: datum.publishers().iter().cloned().collect(),
                 })
             });

@@ -7,6 +7,7 @@ pub(super) mod protection;
 pub(super) mod restart;
 mod restart_grace;
 pub(super) mod revocation;
+mod withheld;
 
 use std::time::Duration;
 
@@ -22,12 +23,15 @@ use super::journal::Journal;
 use super::store::DatumStore;
 use graces::{GraceLengths, GracePeriods, SessionIncarnation};
 use restart_grace::RestartGrace;
+use withheld::WithheldLists;
 
 /// The restart and grace period state of a shard.
 #[derive(Debug)]
 pub(super) struct Retention {
     /// The restart grace period of a single node, while it lasts.
     restart_grace: Option<RestartGrace>,
+    /// The requests for lists, while lists are withheld after a power loss.
+    pub(super) withheld: Option<WithheldLists>,
     /// The grace periods of a cluster node.
     cluster_graces: GracePeriods,
     /// How long the publishers of a session node stay listed after it is gone.
@@ -50,6 +54,7 @@ impl Default for Retention {
     fn default() -> Self {
         Self {
             restart_grace: None,
+            withheld: None,
             cluster_graces: GracePeriods::default(),
             session_grace: limits::GRACE,
             return_grace: limits::RESTART_GRACE,
@@ -95,20 +100,21 @@ impl Retention {
             .for_each(|it| capacity.release_awaited(it.weight()));
     }
 
-    pub(super) fn restart_grace_mut(&mut self) -> Option<&mut RestartGrace> {
-        self.restart_grace.as_mut()
-    }
-
     pub(super) fn start_restart_grace(&mut self, now: Instant) {
         if let Some(grace) = &mut self.restart_grace {
             grace.start(now);
+        }
+        if let Some(withheld) = &mut self.withheld {
+            withheld.start(now);
         }
     }
 
     /// When the restart grace period ends, or withheld lists are released.
     pub(super) fn restart_timeout(&self) -> Option<Instant> {
-        let grace = self.restart_grace.as_ref();
-        let grace = grace.filter(|grace| grace.withholds_any() || !self.is_paused);
+        if let Some(withheld) = &self.withheld {
+            return withheld.deadline();
+        }
+        let grace = self.restart_grace.as_ref().filter(|_| !self.is_paused);
         grace.and_then(RestartGrace::next_timeout)
     }
 
@@ -124,18 +130,17 @@ impl Retention {
     /// Whether the scan that renews uncertain lists can make progress.
     pub(super) fn can_renew(&self, datums: &DatumStore, journal: &Journal) -> bool {
         let cursor = self.renew_cursor.filter(|_| journal.is_ready());
-        cursor.is_some_and(|index| datums.next_from(index).is_some() || !self.withholds_any())
-    }
-
-    fn withholds_any(&self) -> bool {
-        let grace = self.restart_grace.as_ref();
-        grace.is_some_and(RestartGrace::withholds_any)
+        cursor.is_some_and(|index| datums.next_from(index).is_some() || self.withheld.is_none())
     }
 
     /// Drops the restart state of a single node. In a cluster, grace periods start and replayed
     /// lists get new versions when their slot is complete. Replicated lists are not uncertain.
-    pub(super) fn enter_cluster(&mut self) {
+    pub(super) fn enter_cluster(&mut self, now: Instant) {
         self.restart_grace = None;
+        // A cluster node accepts clients only from here on.
+        if let Some(withheld) = &mut self.withheld {
+            withheld.start(now);
+        }
         self.renew_cursor = None;
         self.uncertain_through = self.uncertain_through.min(DatumVersion::UNKNOWN);
         self.cluster_graces = GracePeriods::default();

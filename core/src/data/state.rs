@@ -3,6 +3,7 @@
 use crate::machine::Instant;
 use crate::model::memory::{self, PublisherTotals};
 use crate::model::names::DataInfoId;
+use crate::model::publisher::Publisher;
 use crate::model::tombstones::Tombstones;
 use crate::model::version::{DatumVersion, VersionClock};
 use crate::stats::Stats;
@@ -71,6 +72,12 @@ impl ShardState {
         let services = self.datums.len().saturating_sub(empty) * memory::SERVICE_BYTES;
         let names = self.datums.name_bytes().saturating_sub(empty_name_bytes);
         services + names + self.stored.record_bytes() + self.stored.list_entry_bytes()
+    }
+
+    /// Whether exactly this claim is listed, and not merely held.
+    pub(super) fn is_listed(&self, service: &DataInfoId, claim: &Publisher) -> bool {
+        let datum = self.datums.get(service);
+        datum.is_some_and(|it| it.find(&claim.register_id) == Some(claim) && it.has_claim(claim))
     }
 
     /// Drops a datum that existed only for hidden claims or for interested sessions. If it was

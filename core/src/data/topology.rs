@@ -6,6 +6,7 @@ use crate::model::names::{DataInfoId, NodeCore, NodeId, RegisterId};
 use crate::model::publisher::Publisher;
 
 use super::Effect;
+use super::datum::Datum;
 use super::outbox::PendingInterest;
 
 /// What the write path needs to know about ownership and replicas.
@@ -27,6 +28,12 @@ pub(super) trait Topology {
     /// Whether the list may lack updates, because this node was not the first replica and its
     /// takeover is in progress.
     fn may_be_outdated(&self, data_info_id: &DataInfoId) -> bool;
+
+    /// Whether a power loss may have taken changes from this list. On a single node that includes
+    /// an unknown service, which may have been lost entirely.
+    fn may_lack_last_changes(&self, _: &DataInfoId, datum: &Datum) -> bool {
+        !datum.has_recovered
+    }
 
     /// The memory limit of a node that has no room for this publisher, while this shard stores
     /// `stored_bytes`. On a single node, the session has already checked that.

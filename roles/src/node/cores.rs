@@ -34,8 +34,8 @@ type CoreStartResult = Result<Recovered, StartError>;
 /// What one core, or all of them, restored from the journal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Recovered {
-    /// It is everything that the previous incarnation made visible.
-    pub(super) is_complete: bool,
+    /// They have the lists of the previous incarnation, possibly without its last changes.
+    pub(super) has_previous_data: bool,
     pub(super) publishers: u64,
 }
 
@@ -93,14 +93,14 @@ pub(super) fn start_cores(
     drop(ready);
     systemd::still_starting("replaying the journal", STARTUP_EXTENSION);
     let mut recovered = Recovered {
-        is_complete: true,
+        has_previous_data: true,
         publishers: 0,
     };
     let mut notified_at = Instant::now();
     for _ in &cores {
         match wait_for_one(&readiness, signals, &mut notified_at)? {
             Some(core) => {
-                recovered.is_complete &= core.is_complete;
+                recovered.has_previous_data &= core.has_previous_data;
                 recovered.publishers += core.publishers;
             }
             None => return Ok(None),
@@ -171,7 +171,7 @@ async fn run_core(
     match open_core(plan, &assignment, listeners, mesh, &mut wakeup).await {
         Ok(worker) => {
             let _ = ready.send(Ok(Recovered {
-                is_complete: worker.is_fully_recovered(),
+                has_previous_data: worker.has_previous_data(),
                 publishers: worker.restored_publishers(),
             }));
             // This blocks the executor, so no listener serves before the node is ready.

@@ -43,6 +43,7 @@ use crate::config::{Config, NodeConfig};
 use crate::meta::dialer::MetaDialer;
 use crate::meta::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
 use crate::node::cores::Recovered;
+use crate::runtime::release::Release;
 
 pub(crate) use local_node::LocalNode;
 pub(crate) use member::ClusterMember;
@@ -217,10 +218,10 @@ impl ClusterSetup {
             zone: self.node.zone.into(),
             weight: self.weight,
             version: NodeRecord::version_with_domain(
-                env!("CARGO_PKG_VERSION"),
+                &Release::current().to_string(),
                 &self.node.failure_domain,
             ),
-            has_previous_data: self.recovered.is_complete,
+            has_previous_data: self.recovered.has_previous_data,
         };
         PeerListener::open(&self.local, self.listeners)?;
         let dialer = MetaDialer::start(links.clone(), self.raft_options.others.clone());

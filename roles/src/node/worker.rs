@@ -149,9 +149,9 @@ impl Worker {
         journal.failure().map(str::to_owned)
     }
 
-    /// Whether the shard recovered everything that its previous incarnation made visible.
-    pub(crate) fn is_fully_recovered(&self) -> bool {
-        self.handler.engine.data().journal().survives_restart()
+    /// Whether the shard starts with the lists of its previous incarnation.
+    pub(crate) fn has_previous_data(&self) -> bool {
+        self.handler.engine.data().journal().restores_lists()
     }
 
     /// The number of publishers that the shard restored from its journal.

@@ -67,6 +67,8 @@ pub(super) struct ClusterPublisher {
     pub(super) answered_version: i64,
     /// The last registration or removal that the owner confirmed.
     pub(super) confirmed: Option<ConfirmedChange>,
+    /// The connection whose registration was on disk when the last unwritten changes were lost.
+    pub(super) stored_connection: Option<u64>,
 }
 
 /// A subscriber of all services.
@@ -121,6 +123,7 @@ impl ClusterPublisher {
             answered_at: None,
             answered_version: 0,
             confirmed: None,
+            stored_connection: None,
         }
     }
 

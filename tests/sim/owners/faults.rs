@@ -80,13 +80,6 @@ impl ClusterWorld {
         self.forget_unwritten();
     }
 
-    /// After all copies of a slot were down, it lacks what their disks did not store.
-    pub(super) fn forget_unwritten(&mut self) {
-        if self.has_lost_writes {
-            self.forget_history();
-        }
-    }
-
     /// Forgets all lists and confirmations so far, because no node may remember them.
     pub(super) fn forget_history(&mut self) {
         self.forget_confirmations();
@@ -99,7 +92,7 @@ impl ClusterWorld {
         self.versions = ListsByVersion::default();
         let clients = self.clients.iter_mut();
         for publisher in clients.flat_map(|client| &mut client.publishers) {
-            publisher.confirmed = None;
+            (publisher.confirmed, publisher.stored_connection) = (None, None);
         }
     }
 
@@ -193,7 +186,8 @@ impl ClusterWorld {
         self.has_lost_degraded_versions |= self.process(node).degraded.is_some();
         self.witnessed_removal = None;
         let journals = if self.scenario.has_disk_faults {
-            self.kill_with_torn_writes(node)
+            let loses_power = self.random.chance(400);
+            self.kill_with_torn_writes(node, loses_power)
         } else {
             self.kill(node)
         };

@@ -12,7 +12,7 @@ use rollcall_core::data::journal::{
 };
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::CoreId;
+use rollcall_core::model::names::{CoreId, DataInfoId, RegisterId};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::support::budget::MemoryBudget;
 
@@ -61,6 +61,15 @@ pub(super) struct SavedJournals {
 }
 
 impl SavedJournals {
+    pub(super) fn has(&self, service: &DataInfoId, register_id: &RegisterId) -> bool {
+        let services = self
+            .services
+            .iter()
+            .filter(|it| it.data_info_id == *service);
+        let mut publishers = services.flat_map(|it| &it.publishers);
+        publishers.any(|it| it.register_id == *register_id)
+    }
+
     pub(super) fn publisher_count(&self) -> u64 {
         let services = self.services.iter();
         services.map(|it| it.publishers.len() as u64).sum()
@@ -169,8 +178,12 @@ impl ClusterWorld {
     }
 
     /// Kills a process in the middle of its writes, or cuts the power of its host.
-    pub(super) fn kill_with_torn_writes(&mut self, node: usize) -> SavedJournals {
-        let (mut saved, loses_power) = (SavedJournals::default(), self.random.chance(400));
+    pub(super) fn kill_with_torn_writes(
+        &mut self,
+        node: usize,
+        loses_power: bool,
+    ) -> SavedJournals {
+        let mut saved = SavedJournals::default();
         self.log(|| format!("n{} tears its writes; loses power: {loses_power}", node + 1));
         self.power_losses[node] += u8::from(loses_power);
         self.has_lost_writes |= loses_power;

@@ -51,6 +51,8 @@ pub(crate) enum OmittedRule {
     SessionRejoins,
     /// Nodes that restart with their journals do not count as previous replicas.
     PreviousReplicasFirst,
+    /// The same, but only after a power loss.
+    UnsyncedJournalsCount,
     /// The data of previous replicas is ignored after all nodes were killed.
     PreviousReplicasQueried,
     /// Sessions do not send their cached lists to an owner that may lack data.

@@ -150,7 +150,10 @@ impl ClusterWorld {
             (0..cores).map(|core| self.start_worker(&me, CoreId(core), &mut saved, &memory.budget));
         let workers: Vec<_> = workers.collect();
         let mut journals = workers.iter().map(|it| it.engine.data().journal());
-        me.has_previous_data &= journals.all(|journal| journal.survives_restart());
+        me.has_previous_data &= journals.all(|journal| match self.omitted {
+            Some(OmittedRule::UnsyncedJournalsCount) => journal.survives_restart(),
+            _ => journal.restores_lists(),
+        });
         self.log(|| format!("n{} starts as {me:?}", node + 1));
         self.processes[node] = Some(SimProcess {
             number: me.incarnation,

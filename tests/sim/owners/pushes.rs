@@ -116,6 +116,7 @@ impl ClusterWorld {
         if pushed.is_degraded() {
             return Ok(());
         }
+        self.check_durable(service, &pushed.list)?;
         self.check_owners_list(subscriber, service, pushed)
     }
 

@@ -65,7 +65,7 @@ pub(crate) fn run_restarts(seed: u64, omitted: Option<OmittedRule>) -> Result<()
 }
 
 impl ClusterWorld {
-    fn run_until_quiet(&mut self) -> Result<(), String> {
+    pub(super) fn run_until_quiet(&mut self) -> Result<(), String> {
         let end = self.now.monotonic + RESTART_TIME;
         while self.now.monotonic < end {
             self.tick(TICK * 2)?;

@@ -62,7 +62,7 @@ pub struct SlotTableNode {
     /// The membership state.
     pub state: NodeState,
     /// Whether this incarnation has the previous one's data, restored from the journal or retained
-    /// in memory.
+    /// in memory. After a power loss, that data may lack the last changes.
     #[serde(rename = "remembers")]
     pub has_previous_data: bool,
 }

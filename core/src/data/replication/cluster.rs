@@ -21,9 +21,11 @@ use super::losses::{DroppedInput, Losses};
 use super::memory::ClusterMemory;
 use super::outdated::OutdatedLists;
 use super::ownership::{OwnerPhase, Ownership, ReplicaStreams};
+use super::previous_replicas::OwnCopy;
 use super::replica::ReplicaProgress;
 use super::survivors::SurvivorReports;
 use crate::data::Effect;
+use crate::data::datum::Datum;
 use crate::data::outbox::PendingInterest;
 use crate::data::retention::Retention;
 use crate::data::topology::Topology;
@@ -97,6 +99,14 @@ pub(super) struct SlotHandover {
     /// The end of the stream.
     pub(super) position: Position,
     pub(super) streams: ReplicaStreams,
+}
+
+impl SlotRoles {
+    /// Whether this process has received the whole slot from an owner.
+    pub(super) fn has_replica(&self) -> bool {
+        let replica = self.replica.as_ref();
+        replica.is_some_and(|it| it.progress().is_some())
+    }
 }
 
 impl ShardCluster {
@@ -348,6 +358,14 @@ impl Topology for ShardCluster {
         }
         let owned = self.owned(self.table.slot_of(data_info_id));
         owned.is_some_and(|owned| owned.is_resyncing() && !owned.was_first_replica)
+    }
+
+    /// A list that came from a running node is whole, and is not withheld.
+    fn may_lack_last_changes(&self, data_info_id: &DataInfoId, datum: &Datum) -> bool {
+        let owned = self.owned(self.table.slot_of(data_info_id));
+        let is_uncertain = owned.is_some_and(|it| it.own_copy != OwnCopy::AsRecorded);
+        datum.awaited_count > 0
+            || is_uncertain && datum.publishers().is_empty() && !datum.has_recovered
     }
 
     fn exceeded_memory_limit(

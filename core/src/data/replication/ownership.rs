@@ -22,7 +22,7 @@ use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::model::version::DatumVersion;
 
 use super::dirty::{DirtyEntries, DirtyEntry, RetainedPut};
-use super::previous_replicas::PreviousReplicaQuery;
+use super::previous_replicas::{OwnCopy, PreviousReplicaQuery};
 use super::survivors::SurvivorReports;
 use super::unreplicated::UnreplicatedMessages;
 use crate::data::outbox::PendingInterest;
@@ -69,6 +69,8 @@ pub(super) struct Ownership {
     /// The point in a predecessor's stream that equals the first position of this one. `None` if
     /// this node may lack updates.
     pub(super) base: Option<StreamPoint>,
+    /// How far this node could rely on its data at the takeover.
+    pub(super) own_copy: OwnCopy,
     /// The nodes that had the slot before, and may have newer data.
     pub(super) previous_replicas: PreviousReplicaQuery,
     /// The current position of the replication stream.
@@ -131,6 +133,7 @@ impl Ownership {
             was_first_replica: row.is_clean_takeover,
             started_at: now,
             base: None,
+            own_copy: OwnCopy::AsRecorded,
             previous_replicas: PreviousReplicaQuery::new(now, has_replica),
             phase: match row.handoff_from {
                 Some(_) => OwnerPhase::Following { sealed: None },

@@ -1,12 +1,37 @@
 //! The previous replicas of a slot. A new owner queries them for updates that it missed.
 //!
 //! After all nodes were killed, the table does not show which of them served the slot last. Their
-//! journals do.
+//! journals do. After a power loss, even the node that the table ranks first may lack changes.
 
 use crate::cluster::slots::{SlotRow, SlotTable};
+use crate::data::journal::Journal;
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::NodeId;
+
+/// How far a node can rely on its own data of a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OwnCopy {
+    /// It has as much as the slot table says.
+    AsRecorded,
+    /// It may lack the last changes, because the host lost power.
+    Unsynced,
+    /// It may lack any change, so its versions do not show how much it has.
+    Damaged,
+}
+
+impl OwnCopy {
+    /// `has_replica` is whether an owner has sent the slot since the journal was replayed.
+    pub(super) fn of(journal: &Journal, has_replica: bool) -> Self {
+        if has_replica || journal.is_complete() {
+            Self::AsRecorded
+        } else if journal.has_gap() {
+            Self::Damaged
+        } else {
+            Self::Unsynced
+        }
+    }
+}
 
 /// The nodes that an owner waits for before it is complete. The wait is short, because they may
 /// never come back.
@@ -34,9 +59,14 @@ impl PreviousReplicaQuery {
     }
 
     /// Updates the awaited nodes from the table. A node that came back without its data is dropped.
-    pub(super) fn apply_row(&mut self, row: &SlotRow) {
-        let is_pending = |node: &NodeId| !self.responded.contains(node);
-        self.awaited = row.recovery_sources().filter(is_pending).collect();
+    pub(super) fn apply_row(&mut self, row: &SlotRow, own_copy: OwnCopy) {
+        let is_pending = |node: &NodeId| *node != row.owner && !self.responded.contains(node);
+        self.awaited = if own_copy == OwnCopy::AsRecorded {
+            row.recovery_sources().filter(is_pending).collect()
+        } else {
+            let all = row.previous_replicas.iter().map(|it| it.node);
+            all.filter(is_pending).collect()
+        };
     }
 
     /// Whether all have responded, or the wait has timed out.

@@ -16,6 +16,7 @@ use crate::model::version::DatumVersion;
 
 use super::apply::ReplicaWriter;
 use super::cluster::ShardCluster;
+use super::previous_replicas::OwnCopy;
 use super::survivors::{Departure, SurvivorReports};
 use crate::data::topology::Topology;
 use crate::data::{ShardState, ShardWriter};
@@ -101,6 +102,7 @@ impl<'a> Reconciler<'a> {
         now: Now,
         reports: SurvivorReports,
         inherited: &BTreeMap<DataInfoId, DatumVersion>,
+        own_copy: OwnCopy,
     ) {
         let conclusions = reports.conclude();
         for (data_info_id, publisher) in &conclusions.admitted {
@@ -114,7 +116,12 @@ impl<'a> Reconciler<'a> {
                 self.apply_tombstone(now, &list.newest.data_info_id, &register_id, floor);
             }
             let own = inherited.get(&list.newest.data_info_id).copied();
-            self.adopt(now, list.newest, own.unwrap_or(DatumVersion::UNKNOWN));
+            let mut own = own.unwrap_or(DatumVersion::UNKNOWN);
+            if own_copy == OwnCopy::Damaged {
+                // Lists of equal version are merged.
+                own = own.min(list.newest.version);
+            }
+            self.adopt(now, list.newest, own);
         }
     }
 
@@ -218,6 +225,14 @@ impl<'a> Reconciler<'a> {
         mut publisher: Arc<Publisher>,
     ) {
         if self.is_outdated(data_info_id, &publisher) {
+            return;
+        }
+        let datum = self.writer.state.datums.get(data_info_id);
+        let listed = datum.and_then(|it| it.find(&publisher.register_id));
+        // Most publishers of another journal are in this node's too, and need no further record.
+        if publisher.awaits_client()
+            && listed.is_some_and(|it| it.precedence >= publisher.precedence)
+        {
             return;
         }
         if is_alive(&self.writer.topology.table, publisher.holder) {

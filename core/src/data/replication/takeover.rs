@@ -20,6 +20,7 @@ use super::digests::DigestChecker;
 use super::inheritance::VersionKeeper;
 use super::losses::DroppedInput;
 use super::ownership::{OwnerPhase, Ownership, SessionInput};
+use super::previous_replicas::OwnCopy;
 use super::reconcile::Reconciler;
 use super::replica::ReplicaProgress;
 use super::streams::StreamSender;
@@ -108,19 +109,19 @@ impl<'a> TakeoverHandler<'a> {
         if !is_owner {
             return self.cluster.release_unless_needed(slot, row, is_up);
         }
+        let has_replica = roles.has_replica();
         let owned = roles.owned.get_or_insert_with(|| {
-            let replica = roles.replica.as_ref();
-            let has_replica = replica.is_some_and(|replica| replica.progress().is_some());
             let mut owned = Ownership::new(now.monotonic, row, has_replica);
             if !row.is_clean_takeover {
                 let datums = &self.state.datums;
                 let ids = datums.ids_in_slot(slot).into_iter();
                 let versions = ids.filter_map(|id| datums.get(&id).map(|it| (id, it.version())));
                 owned.inherited = versions.collect();
+                owned.own_copy = OwnCopy::of(&self.state.journal, has_replica);
             }
             Box::new(owned)
         });
-        owned.previous_replicas.apply_row(row);
+        owned.previous_replicas.apply_row(row, owned.own_copy);
         let mut queued = VecDeque::new();
         if owned.is_following() && row.handoff_from.is_none() {
             // The previous owner failed during the handover. The sessions' resyncs are in flight
@@ -298,6 +299,8 @@ impl<'a> TakeoverHandler<'a> {
         };
         let epoch = owned.epoch;
         let newest = owned.inherited.values().max().copied();
+        // An incomplete journal can have a later change of one service and lack that of another.
+        let newest = newest.filter(|_| owned.own_copy == OwnCopy::AsRecorded);
         let above = newest.unwrap_or(DatumVersion::UNKNOWN);
         for node in owned.previous_replicas.take_unqueried(&table) {
             if let Some(incarnation) = table.node(node).map(|node| node.incarnation) {
@@ -341,7 +344,9 @@ impl<'a> TakeoverHandler<'a> {
         if let Some(owned) = self.cluster.owned_mut(slot) {
             let reports = std::mem::take(&mut owned.reports);
             let inherited = std::mem::take(&mut owned.inherited);
-            self.reconciler().apply_reports(now, reports, &inherited);
+            let own_copy = owned.own_copy;
+            self.reconciler()
+                .apply_reports(now, reports, &inherited, own_copy);
         }
         VersionKeeper::new(self.state, self.cluster).on_takeover(now, slot);
         for data_info_id in self.state.datums.ids_in_slot(slot) {

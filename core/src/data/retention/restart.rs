@@ -10,7 +10,8 @@ use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 
-use super::restart_grace::{GraceStep, ListWaiters, RestartGrace};
+use super::restart_grace::{GraceStep, RestartGrace};
+use super::withheld::{ListWaiters, WithheldLists};
 use crate::data::datum::Datum;
 use crate::data::journal::replay::ReplayedService;
 use crate::data::outbox::PendingInterest;
@@ -51,9 +52,10 @@ pub(in crate::data) fn restore(
     if !is_complete {
         retention.uncertain_through = state.versions.highest();
         retention.renew_cursor = Some(0);
+        retention.withheld = Some(WithheldLists::default());
     }
     if publishers > 0 || !is_complete {
-        retention.restart_grace = Some(RestartGrace::new(grace, awaited, publishers, is_complete));
+        retention.restart_grace = Some(RestartGrace::new(grace, awaited, publishers));
     }
 }
 
@@ -127,8 +129,8 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
             return;
         }
         datum.drop_predecessor_index();
-        if let Some(grace) = &mut state.retention.restart_grace
-            && let Some(waiters) = grace.release(data_info_id)
+        if let Some(withheld) = &mut state.retention.withheld
+            && let Some(waiters) = withheld.release(data_info_id)
         {
             self.release_list(now, data_info_id, waiters);
         }
@@ -155,7 +157,7 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
                     let data_info_id = data_info_id.clone();
                     self.renew_if_uncertain(now, &data_info_id);
                 }
-            } else if state.retention.withholds_any() {
+            } else if state.retention.withheld.is_some() {
                 return;
             } else {
                 state.retention.renew_cursor = None;
@@ -177,13 +179,19 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
     pub(in crate::data) fn on_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
         for _ in 0..limits::SERVICES_SETTLED_PER_TURN {
             let retention = &mut self.writer.state.retention;
+            if let Some(withheld) = &mut retention.withheld {
+                if withheld.deadline().is_none_or(|at| now.monotonic < at) {
+                    return;
+                }
+                match withheld.release_next() {
+                    Some((service, waiters)) => self.release_list(now, &service, waiters),
+                    None => retention.withheld = None,
+                }
+                continue;
+            }
             let Some(grace) = &mut retention.restart_grace else {
                 return;
             };
-            if let Some((data_info_id, waiters)) = grace.release_next(now.monotonic) {
-                self.release_list(now, &data_info_id, waiters);
-                continue;
-            }
             if retention.is_paused {
                 return;
             }
@@ -246,6 +254,10 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
 
     /// Queues the responses to the sessions that requested a withheld list.
     fn release_list(&mut self, now: Now, data_info_id: &DataInfoId, waiters: ListWaiters) {
+        // If the slot has moved, the sessions ask its next owner.
+        if !self.writer.topology.is_complete(data_info_id) {
+            return;
+        }
         self.renew_if_uncertain(now, data_info_id);
         let interests = waiters.into_iter().map(|(session, have)| PendingInterest {
             session,

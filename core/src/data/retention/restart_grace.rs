@@ -4,20 +4,12 @@
 //! Clients need up to ten seconds to find a restarted server. Publishers that are not back when the
 //! period ends are removed. If most are missing, the network is the more likely cause, and the
 //! period is extended.
-//!
-//! After a power loss, the last changes may not have reached the disk, so a list may be older than
-//! what subscribers hold. Each list is then withheld until all its publishers are back, up to a
-//! shorter timeout.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::limits;
 use crate::machine::Instant;
-use crate::model::names::{DataInfoId, NodeCore};
-use crate::model::version::DatumVersion;
-
-use crate::data::datum::Datum;
+use crate::model::names::DataInfoId;
 
 /// The awaited services and the deadlines.
 #[derive(Debug)]
@@ -31,18 +23,7 @@ pub(in crate::data) struct RestartGrace {
     deadline_max: Instant,
     is_extended: bool,
     is_over: bool,
-    withheld: Option<WithheldLists>,
 }
-
-/// The requests for withheld lists.
-#[derive(Debug)]
-struct WithheldLists {
-    deadline: Option<Instant>,
-    waiters: BTreeMap<DataInfoId, ListWaiters>,
-}
-
-/// The sessions that requested a list, with the version that each has.
-pub(in crate::data) type ListWaiters = BTreeMap<NodeCore, DatumVersion>;
 
 /// One step of ending the grace period.
 #[derive(Debug, PartialEq, Eq)]
@@ -61,12 +42,7 @@ impl RestartGrace {
         grace: Duration,
         services: Vec<DataInfoId>,
         publishers: usize,
-        is_complete: bool,
     ) -> Self {
-        let withheld = (!is_complete).then(|| WithheldLists {
-            deadline: None,
-            waiters: BTreeMap::new(),
-        });
         Self {
             services,
             replayed: publishers,
@@ -75,7 +51,6 @@ impl RestartGrace {
             deadline_max: Instant::default(),
             is_extended: false,
             is_over: false,
-            withheld,
         }
     }
 
@@ -83,9 +58,6 @@ impl RestartGrace {
     pub(in crate::data) fn start(&mut self, now: Instant) {
         self.deadline = Some(now + self.grace);
         self.deadline_max = now + self.grace.max(limits::RESTART_GRACE_MAX);
-        if let Some(withheld) = &mut self.withheld {
-            withheld.deadline = Some(now + limits::WITHHELD_AFTER_POWER_LOSS);
-        }
     }
 
     /// The number of publishers awaited at the start.
@@ -98,79 +70,15 @@ impl RestartGrace {
         self.is_extended && !self.is_over
     }
 
-    /// When withheld lists are released or, if there are none, when the period ends.
+    /// When the period ends.
     pub(in crate::data) fn next_timeout(&self) -> Option<Instant> {
-        self.withheld
-            .as_ref()
-            .map_or(self.deadline, |withheld| withheld.deadline)
-    }
-
-    /// Whether this list is withheld. That includes an unknown service, which may have been lost
-    /// entirely.
-    pub(in crate::data) fn withholds(&self, datum: &Datum) -> bool {
-        self.withheld.is_some() && !datum.has_recovered
-    }
-
-    /// Whether any list may be withheld.
-    pub(in crate::data) fn withholds_any(&self) -> bool {
-        self.withheld.is_some()
-    }
-
-    /// Queues a request for a withheld list.
-    pub(in crate::data) fn defer_interest(
-        &mut self,
-        session: NodeCore,
-        data_info_id: DataInfoId,
-        have: DatumVersion,
-    ) {
-        if let Some(withheld) = &mut self.withheld {
-            let waiters = withheld.waiters.entry(data_info_id).or_default();
-            waiters.insert(session, have);
-        }
-    }
-
-    /// Drops a queued request.
-    pub(in crate::data) fn cancel_interest(
-        &mut self,
-        session: NodeCore,
-        data_info_id: &DataInfoId,
-    ) {
-        if let Some(withheld) = &mut self.withheld
-            && let Some(waiters) = withheld.waiters.get_mut(data_info_id)
-        {
-            waiters.remove(&session);
-        }
-    }
-
-    /// Takes the requests for a list whose publishers are all back.
-    pub(in crate::data) fn release(&mut self, data_info_id: &DataInfoId) -> Option<ListWaiters> {
-        self.withheld.as_mut()?.waiters.remove(data_info_id)
-    }
-
-    /// After the timeout, takes the next withheld list and its requests. Ends the withholding when
-    /// none is left.
-    pub(in crate::data) fn release_next(
-        &mut self,
-        now: Instant,
-    ) -> Option<(DataInfoId, ListWaiters)> {
-        let withheld = self
-            .withheld
-            .as_mut()
-            .filter(|withheld| withheld.deadline.is_some_and(|deadline| deadline <= now))?;
-        let next = withheld.waiters.pop_first();
-        if next.is_none() {
-            self.withheld = None;
-        }
-        next
+        self.deadline
     }
 
     /// The next step of ending the period, given the number of publishers still awaited. Returns
-    /// `None` before the deadline, and while lists are withheld.
+    /// `None` before the deadline.
     pub(in crate::data) fn poll_end(&mut self, now: Instant, missing: usize) -> Option<GraceStep> {
         let deadline = self.deadline.filter(|deadline| *deadline <= now)?;
-        if self.withheld.is_some() {
-            return None;
-        }
         if !self.is_over && self.is_most_missing(missing) && deadline < self.deadline_max {
             let longer = (deadline + self.grace).max(now);
             self.deadline = Some(longer.min(self.deadline_max));

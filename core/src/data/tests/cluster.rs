@@ -9,6 +9,7 @@ mod history;
 mod invalid;
 mod lost_copies;
 mod moves;
+mod power_loss;
 mod repairs;
 mod sessions;
 
