@@ -280,14 +280,14 @@ impl Session {
         };
         let subscription = match request {
             ClientRequest::Publisher { info, boxes } => {
-                let message = match boxes {
-                    Some(boxes) => side.on_publish(now, context, connection, origin, info, boxes),
-                    None => Ok(side.on_unpublish(context, connection, origin, info)),
-                };
-                return match message {
+                return match side.on_publisher(now, context, connection, origin, info, boxes) {
                     Ok(message) => self.forward(now, message, out),
                     Err(response) => out.push(Effect::respond(origin, response)),
                 };
+            }
+            ClientRequest::CheckLease(info, boxes) => {
+                let check = side.on_lease_check(now, context, connection, origin, info, boxes);
+                return check.map_or((), |check| self.forward(now, check, out));
             }
             ClientRequest::Deregister(info) => return self.on_deregister(now, origin, info, out),
             ClientRequest::Withdraw(info, cause) => {

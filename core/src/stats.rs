@@ -253,6 +253,8 @@ stats! {
         Counter "registrations_unconfirmed_total" { refused_unconfirmed }
         /// Registrations that had no effect because a newer version was already stored.
         Counter "registrations_stale_total" { registrations_stale }
+        /// HTTP providers that were published again, because they were renewed but not listed.
+        Counter "leases_republished_total" { leases_republished }
         /// Tombstones evicted early because there were too many. A delayed older registration may then reappear.
         Counter "removals_forgotten_early_total" { removals_forgotten_early }
 

@@ -1,6 +1,6 @@
 //! A raw client of the Nacos gRPC API. It answers the server's requests in the background, as the SDKs do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -125,6 +125,25 @@ impl NacosGrpcClient {
 
     /// Sends a call without waiting for its response.
     pub fn start_call(&mut self, kind: &str, body: &Json) {
+        let bytes = self.encode_call(kind, body);
+        self.writer.send(&bytes);
+    }
+
+    /// Sends calls in one write, so that they overlap. Returns their responses in the same order.
+    pub fn call_at_once(&mut self, calls: &[(&str, Json)]) -> Vec<Json> {
+        let mut bytes = Vec::new();
+        for (number, (kind, body)) in calls.iter().enumerate() {
+            let mut body = body.clone();
+            body["requestId"] = format!("{number:05}").into();
+            bytes.extend(self.encode_call(kind, &body));
+        }
+        self.writer.send(&bytes);
+        let mut responses: Vec<_> = calls.iter().map(|_| self.response()).collect();
+        responses.sort_by_key(|it| it["requestId"].to_string());
+        responses
+    }
+
+    fn encode_call(&mut self, kind: &str, body: &Json) -> Vec<u8> {
         self.last_stream += 2;
         let message = encode(kind, body, self.token.as_deref());
         let mut bytes = head(self.last_stream, "/Request/request");
@@ -133,7 +152,7 @@ impl NacosGrpcClient {
             let flags = chunks.peek().map_or(END_STREAM, |_| 0);
             bytes.extend(frame(DATA, flags, self.last_stream, chunk));
         }
-        self.writer.send(&bytes);
+        bytes
     }
 
     /// Waits for the response to the call that was started.
@@ -230,7 +249,7 @@ impl Reader {
     /// Reads until the connection ends.
     fn run(mut self) -> io::Result<()> {
         let mut received = BTreeMap::<u32, Vec<u8>>::new();
-        let mut last_ended = PUSH_STREAM;
+        let mut ended = BTreeSet::from([PUSH_STREAM]);
         loop {
             let mut header = [0; 9];
             self.socket.read_exact(&mut header)?;
@@ -248,8 +267,7 @@ impl Reader {
                 self.on_request(request);
             }
             let has_ended = kind == RST_STREAM || kind == HEADERS && flags & END_STREAM != 0;
-            if has_ended && stream > last_ended {
-                last_ended = stream;
+            if has_ended && ended.insert(stream) {
                 let response = take_message(&mut received.remove(&stream).unwrap_or_default());
                 let _ = self.responses.send(response.unwrap_or_default());
             }

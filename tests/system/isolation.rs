@@ -172,3 +172,36 @@ fn http_clients_are_refused_for_a_while_and_lose_nothing() {
     assert_eq!(beat().json()["code"], 10_200);
     assert_eq!(poll(), 200);
 }
+
+#[test]
+fn short_partitions_hide_no_http_provider() {
+    const PROVIDERS: usize = 60;
+    let site = Site::new(false);
+    let server = site.nodes[0].nacos();
+    let listed = || {
+        let list = http::get(server, "/v1/services/leased").json();
+        list["providers"].as_array().map_or(0, Vec::len)
+    };
+    let published = || {
+        site.nodes
+            .iter()
+            .map(|it| it.metric("rollcall_publishers"))
+            .sum::<u64>()
+    };
+    // They never renew, so nothing could repair their loss.
+    for port in 1..=PROVIDERS {
+        let path = format!("/v1/services/leased/10.0.0.1:{port}?ttl=3600");
+        assert_eq!(http::request(server, "PUT", &path, None).status, 200);
+    }
+
+    for _ in 0..3 {
+        site.isolate();
+        wait_for_fault(&site.nodes[0], &["is down"]);
+        site.heal();
+
+        eventually("every lease has one home", || {
+            published() == PROVIDERS as u64
+        });
+        eventually("every provider is listed", || listed() == PROVIDERS);
+    }
+}

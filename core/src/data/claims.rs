@@ -125,7 +125,8 @@ impl Claims {
             is_forbidden,
             is_held: false,
         });
-        tombstone.filter(|_| is_forbidden)
+        // A claim stays hidden after its tombstone has expired.
+        is_forbidden.then(|| tombstone.unwrap_or(precedence))
     }
 
     /// Removes or holds a session's claim. Returns the tombstone that hides its successor, if one

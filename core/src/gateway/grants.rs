@@ -136,6 +136,22 @@ impl GrantTable {
         }
     }
 
+    /// The publisher that the grant's caller names `id`.
+    pub fn publisher(&self, grant: &Grant, id: &RegisterId) -> Option<&HeldRegistration> {
+        self.entries.get(&key_of(grant, id)).map(|it| &it.held)
+    }
+
+    /// The number of the latest request for a publisher, unless it was removed since.
+    pub fn latest_request(&self, grant: &Grant, id: &RegisterId) -> Option<u32> {
+        self.entries.get(&key_of(grant, id)).map(|it| it.number)
+    }
+
+    /// A subscription.
+    pub fn subscription(&self, service: &DataInfoId, id: &RegisterId) -> Option<&HeldRegistration> {
+        let key = (service.clone(), Permission::Subscribe, None, id.clone());
+        self.entries.get(&key).map(|it| &it.held)
+    }
+
     /// Removes the publisher that the grant's caller names `id`.
     pub fn remove_publisher(&mut self, grant: &Grant, id: &RegisterId) -> Option<HeldRegistration> {
         let key = key_of(grant, id);

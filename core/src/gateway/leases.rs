@@ -10,11 +10,13 @@
 //! ```
 //!
 //! - A node that publishes a lease whose home is elsewhere offers it to the home, and withdraws its
-//!   own registration only when the home's is confirmed. Both have one id, so lists do not change.
+//!   own registration only when the home has published it after the offer. Both have one id, so
+//!   lists do not change.
+//! - Every second renewal has the session check that the lease is listed.
 //! - The home offers a lease that is renewed rarely to the next node in the order. That node keeps
 //!   a copy, and publishes it when the home leaves the cluster.
 //! - A deregistration goes to all nodes, because any of them may hold the lease. They remember it,
-//!   and reject later offers of the ended lease.
+//!   and reject later offers of the ended lease. It is also repeated to a node that has just left.
 
 mod calls;
 mod ended;
@@ -58,6 +60,8 @@ pub struct Leases {
     calls: Calls,
     /// The deregistrations in progress, by ticket.
     endings: BTreeMap<u64, Ending>,
+    /// The former peers that may return with their leases, and until when they are expected.
+    absent: BTreeMap<NodeId, Instant>,
 }
 
 #[derive(Debug)]
@@ -75,6 +79,7 @@ impl Leases {
             // A response to an earlier process of this node must not match a call.
             calls: Calls::new(now.wall_ms << 20),
             endings: BTreeMap::new(),
+            absent: BTreeMap::new(),
         }
     }
 
@@ -140,6 +145,18 @@ impl Leases {
             };
             self.send(now, node, call, LeaseContent::Write(write), out);
         }
+        for node in Vec::from_iter(self.absent.keys().copied()) {
+            self.resend_end(now, node, write.clone(), limits::LEASE_END_RESENDS_MAX, out);
+        }
+    }
+
+    fn set_homes(&mut self, now: Instant, homes: Homes) {
+        let until = now + limits::LEASE_ABSENT_NODE_TIME;
+        self.absent
+            .extend(self.table.homes().peers().map(|it| (it, until)));
+        self.absent
+            .retain(|&node, until| now < *until && !homes.peers().any(|it| it == node));
+        self.table.set_homes(homes);
     }
 
     /// Sends a deregistration for which no client waits, if `node` can still be asked.
@@ -153,7 +170,9 @@ impl Leases {
     ) {
         // Resends leave room for the requests of clients.
         let has_room = self.calls.len() < limits::LEASE_CALLS_MAX / 2;
-        if resends_left == 0 || !has_room || !self.homes().peers().any(|it| it == node) {
+        let is_expected = self.homes().peers().any(|it| it == node)
+            || self.absent.get(&node).is_some_and(|&until| now < until);
+        if resends_left == 0 || !has_room || !is_expected {
             return;
         }
         let write = LeaseWrite {
@@ -371,7 +390,7 @@ impl Machine for Leases {
                 self.table.on_published(now, number, result, out);
             }
             LeaseEvent::Closed(client) => self.table.on_closed(&client),
-            LeaseEvent::Homes(homes) => self.table.set_homes(homes),
+            LeaseEvent::Homes(homes) => self.set_homes(now, homes),
             LeaseEvent::Stalled => self.table.on_stall(now),
             LeaseEvent::AskedToMove => self.table.on_asked_to_move(now),
             LeaseEvent::Stopping => self.table.stop(),

@@ -54,9 +54,16 @@ impl CauseHint {
 /// The hints that wait for their change, in two generations that expire as a whole.
 #[derive(Debug, Default)]
 pub(crate) struct CauseHints {
-    recent: BTreeMap<u64, Cause>,
-    older: BTreeMap<u64, Cause>,
+    recent: BTreeMap<u64, WaitingHint>,
+    older: BTreeMap<u64, WaitingHint>,
     rotates_at: Instant,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct WaitingHint {
+    cause: Cause,
+    /// It explains two changes. A lease that two nodes publish expires on both at the same time.
+    is_doubled: bool,
 }
 
 impl CauseHints {
@@ -69,7 +76,10 @@ impl CauseHints {
         if now >= self.rotates_at || self.recent.len() >= limits::HISTORY_CAUSES_MAX {
             self.rotate(now);
         }
-        self.recent.insert(hint.key, hint.cause);
+        let CauseHint { key, cause } = hint;
+        let is_doubled = matches!(cause, Cause::HeartbeatTimeout | Cause::Moved)
+            && self.recent.contains_key(&key);
+        self.recent.insert(key, WaitingHint { cause, is_doubled });
     }
 
     #[inline]
@@ -91,7 +101,11 @@ impl CauseHints {
         if now >= self.rotates_at {
             self.rotate(now);
         }
-        self.recent.remove(&key).or(self.older.remove(&key))
+        let mut hint = self.recent.remove(&key).or(self.older.remove(&key))?;
+        if std::mem::take(&mut hint.is_doubled) {
+            self.recent.insert(key, hint);
+        }
+        Some(hint.cause)
     }
 
     fn rotate(&mut self, now: Instant) {

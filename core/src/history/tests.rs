@@ -370,3 +370,19 @@ fn a_hint_explains_one_change_and_expires() {
     hints.insert(at(70), hint);
     assert_eq!(hints.take(at(300), HintKind::Removal, &service, &id), None);
 }
+
+#[test]
+fn a_lease_that_expires_on_two_nodes_has_a_cause_for_both_removals() {
+    let (service, id) = (DataInfoId::new("s", "", ""), RegisterId::new("id"));
+    let (mut hints, cause) = (CauseHints::default(), Cause::HeartbeatTimeout);
+    for _ in 0..2 {
+        hints.insert(
+            Instant(1),
+            CauseHint::new(HintKind::Removal, &service, &id, cause),
+        );
+    }
+
+    let taken = [(); 3].map(|()| hints.take(Instant(2), HintKind::Removal, &service, &id));
+
+    assert_eq!(taken, [Some(cause), Some(cause), None]);
+}

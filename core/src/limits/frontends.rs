@@ -100,6 +100,11 @@ pub const NACOS_UDP_CLIENTS_MAX: usize = 4_096;
 /// How long an HTTP client stays subscribed to a service after its last request for it. Clients
 /// poll every 10 s.
 pub const NACOS_HTTP_SUBSCRIPTION_TTL: Duration = Duration::from_secs(30);
+/// How long a Nacos client may take to store the response to a subscription: its request timeout.
+pub const NACOS_RESPONSE_STORE_TIME: Duration = Duration::from_secs(3);
+/// A change within that time is pushed again at the first sweep after this delay, which is the one
+/// that Nacos gives every push, and again when that time has passed.
+pub const NACOS_PUSH_REPEAT_DELAY: Duration = Duration::from_millis(500);
 /// How long a Nacos subscription or query waits for the instance list. The client itself gives up
 /// after 3 s.
 pub const NACOS_LIST_TIMEOUT: Duration = Duration::from_millis(2_500);

@@ -6,6 +6,10 @@ use super::session::REGISTRATION_RESPONSE_TIMEOUT;
 
 /// The heartbeat interval that a Nacos client is given, unless its metadata sets one.
 pub const LEASE_INTERVAL_DEFAULT: Duration = Duration::from_secs(5);
+/// A lease is checked against its list once in this many renewals.
+pub const LEASE_RENEWALS_PER_CHECK: u8 = 2;
+/// A check is skipped while this many events of the lease's connection wait for the session.
+pub const LEASE_CHECK_BACKLOG_MAX: usize = 1_024;
 /// Maximum number of lease requests per core that await another core or node, and of those that
 /// await the session. A further request is refused.
 pub const LEASE_CALLS_MAX: usize = 64 << 10;
@@ -22,6 +26,12 @@ pub const LEASE_OFFERS_MAX: usize = 1_024;
 pub const LEASE_OFFER_RETRY_MIN: Duration = Duration::from_millis(100);
 /// Maximum delay before a lease is offered again.
 pub const LEASE_OFFER_RETRY_MAX: Duration = Duration::from_secs(5);
+/// How long a home's publish answers the repeats of an offer: two at the longest delay, with their
+/// timeouts.
+pub const LEASE_HANDOVER_TIME: Duration = Duration::from_secs(12);
+/// How long deregistrations are also sent to a node that has left the cluster. It may return from a
+/// partition with its leases.
+pub const LEASE_ABSENT_NODE_TIME: Duration = Duration::from_secs(30);
 /// Maximum memory per core for copies of other nodes' leases. A further copy is declined, so its
 /// lease outlives its home only if the client renews within the grace period.
 pub const LEASE_COPIES_BYTES_MAX: usize = 32 << 20;

@@ -9,6 +9,7 @@ mod in_flight;
 mod index;
 mod intrusive_list;
 mod paged_slab;
+mod publishing;
 pub mod pushes;
 pub mod queries;
 mod revoked;
@@ -18,17 +19,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::gateway::Revocation;
-use crate::history::Cause;
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::meta::RegistrationSide;
 use crate::meta::address_lists::AddressList;
 use crate::meta::centers::Center;
-use crate::model::boxes::Boxes;
 use crate::model::clients::ClientSelector;
 use crate::model::memory;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId};
-use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
 use crate::query::topic::{Projection, TopicKey};
 use crate::stats::Stats;
@@ -40,7 +38,6 @@ use super::event::Effect;
 use super::identity::SessionIdentity;
 use super::options::SessionOptions;
 use super::refusal::{RefusalReason, RefusedRegistration};
-use super::request::RegistrationInfo;
 use super::response::{ClientResponse, RegistrationKind};
 use connections::{ClientConnection, ConnectionTable};
 use credits::Credits;
@@ -154,100 +151,6 @@ impl ConnectionSide {
         let index = self.connections.find(origin.connect_id)?;
         self.connections.get_mut(index).framing = Some(origin.reply_to);
         Some(index)
-    }
-
-    /// Builds the publisher record for the home core. Returns the response instead if the request
-    /// ends here.
-    #[inline]
-    pub(super) fn on_publish(
-        &mut self,
-        now: Now,
-        context: &mut SessionContext,
-        index: ConnectionIndex,
-        mut origin: RequestOrigin,
-        info: RegistrationInfo,
-        boxes: Boxes,
-    ) -> Result<HomeMessage, ClientResponse> {
-        context.stats.requests_publish += 1;
-        let home = context.identity.home(&info.data_info_id);
-        let connection = self.connections.get_mut(index);
-        // Also for a blocked client: the application identifies it when it is enabled again.
-        connection.remember_app(&info.app);
-        connection.remember_zone(&info.zone);
-        if !context.is_allowed(RegistrationSide::Publisher, connection.peer.ip(), &info.app) {
-            return Err(ClientResponse::registered(
-                RegistrationKind::Publisher,
-                info.register_id,
-                info.version,
-                &mut context.stats,
-            ));
-        }
-        if boxes.bytes().len() > limits::PUBLISHER_BYTES_MAX {
-            let bytes_max = limits::PUBLISHER_BYTES_MAX;
-            let refusal = RefusalReason::PublisherTooLarge { bytes_max };
-            let refusal = ServiceRefusal::new(info.data_info_id, refusal);
-            let refused = self.describe(
-                origin.connect_id,
-                RegistrationKind::Publisher,
-                info.version,
-                refusal,
-            );
-            return Err(ClientResponse::refused(refused, &mut context.stats));
-        }
-        connection.remember_home(home);
-        origin.credit += u16::try_from(boxes.bytes().len() / limits::CREDIT_BYTES).unwrap_or(0);
-        let publisher = Arc::new(Publisher {
-            precedence: precedence(&info, connection.stamp),
-            register_id: info.register_id,
-            holder: context.holder(origin.connect_id),
-            zone: info.zone,
-            app: info.app,
-            address: connection.peer.into(),
-            registered_ms: now.wall_ms,
-            boxes,
-        });
-        let message = ToHome::Register {
-            origin,
-            data_info_id: info.data_info_id,
-            publisher,
-        };
-        Ok(self.charge(context, home, origin.credit, message))
-    }
-
-    pub(super) fn on_unpublish(
-        &mut self,
-        context: &mut SessionContext,
-        index: ConnectionIndex,
-        origin: RequestOrigin,
-        info: RegistrationInfo,
-    ) -> HomeMessage {
-        context.stats.requests_unpublish += 1;
-        let home = context.identity.home(&info.data_info_id);
-        let message = ToHome::Unregister {
-            origin,
-            precedence: precedence(&info, self.connections.get(index).stamp),
-            data_info_id: info.data_info_id,
-            register_id: info.register_id,
-        };
-        self.charge(context, home, origin.credit, message)
-    }
-
-    pub(super) fn on_withdraw(
-        &mut self,
-        context: &mut SessionContext,
-        origin: RequestOrigin,
-        info: RegistrationInfo,
-        cause: Cause,
-    ) -> HomeMessage {
-        context.stats.requests_unpublish += 1;
-        let home = context.identity.home(&info.data_info_id);
-        let message = ToHome::Withdraw {
-            cause,
-            origin,
-            data_info_id: info.data_info_id,
-            register_id: info.register_id,
-        };
-        self.charge(context, home, origin.credit, message)
     }
 
     /// Redirects the subscription of a blocked client to the empty list.
@@ -673,13 +576,5 @@ impl ConnectionSide {
             CountChange::Unchanged => *publishers,
             CountChange::Removed => publishers.saturating_sub(1),
         };
-    }
-}
-
-fn precedence(info: &RegistrationInfo, stamp: u64) -> Precedence {
-    Precedence {
-        version: info.version,
-        stamp,
-        timestamp: info.timestamp,
     }
 }

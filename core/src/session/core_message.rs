@@ -69,6 +69,8 @@ pub enum ToHome {
         /// The publisher record.
         publisher: Arc<Publisher>,
     },
+    /// Like [`Self::Register`] if a lease is not listed. Otherwise only the credit is returned.
+    CheckLease(RequestOrigin, DataInfoId, Arc<Publisher>),
     /// A client unregisters a publisher, whichever connection holds it.
     Unregister {
         /// The request to answer.

@@ -331,6 +331,7 @@ impl Session {
         let connections = self.connection_side.connections_of(clients);
         let connections: Vec<_> = connections.map(|it| (it.connect_id, it.homes())).collect();
         for (connect_id, homes) in connections {
+            self.connection_side.disable(connect_id);
             for home in homes {
                 let clients = Arc::clone(&shared);
                 self.send_to_home(

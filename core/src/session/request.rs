@@ -27,6 +27,8 @@ pub enum ClientRequest {
         /// The published strings. `None` unregisters the publisher.
         boxes: Option<Boxes>,
     },
+    /// Publishes a lease again if it is not listed. The request may get no response.
+    CheckLease(RegistrationInfo, Boxes),
     /// Withdraws this connection's claim on a registration id. Claims of other connections stay.
     Withdraw(RegistrationInfo, Cause),
     /// Like [`Self::Withdraw`], at the provider's own request.
@@ -223,6 +225,7 @@ impl ClientRequest {
     pub fn data_info_id(&self) -> Option<&DataInfoId> {
         match self {
             Self::Publisher { info, .. }
+            | Self::CheckLease(info, _)
             | Self::Withdraw(info, _)
             | Self::Deregister(info)
             | Self::Subscriber { info, .. }

@@ -12,6 +12,7 @@ mod interests;
 mod list_requests;
 mod overrides;
 mod prefetch;
+mod publishing;
 mod queries;
 mod refreshes;
 mod registrations;
@@ -25,20 +26,18 @@ use crate::cluster::exchange::{ToData, ToSession};
 use crate::cluster::peer_message::PeerMessage;
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::data::Data;
-use crate::gateway::Revocation;
 use crate::history::CauseHint;
 use crate::limits;
 use crate::machine::Now;
 use crate::model::clients::ClientSelector;
-use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId, RegisterId};
-use crate::model::publisher::{Precedence, Publisher};
+use crate::model::names::{CoreId, DataInfoId, Name, NodeCore, NodeId};
 use crate::model::version::DatumVersion;
 use crate::query::topic::Projection;
 use crate::support::tables::Seed;
 
 use super::connection_side::ConnectionSide;
 use super::context::SessionContext;
-use super::core_message::{ClosedBy, CoreMessage, RequestOrigin, ToHome, ToSocket};
+use super::core_message::{CoreMessage, ToHome, ToSocket};
 use super::event::{CenterList, Effect};
 use cluster::{SessionCluster, SessionClusterHandler};
 use degraded::DegradedHandler;
@@ -69,6 +68,7 @@ impl ServiceHandler<'_> {
                 data_info_id,
                 publisher,
             } => self.on_register(origin, data_info_id, publisher),
+            ToHome::CheckLease(origin, id, lease) => self.on_lease_check(origin, id, lease),
             ToHome::Unregister {
                 origin,
                 data_info_id,
@@ -390,114 +390,6 @@ impl ServiceHandler<'_> {
             Some(center) => self.side.centers.interests(center, &self.context.options),
         };
         (interests, &mut self.side.interest_actions)
-    }
-
-    fn on_register(
-        &mut self,
-        origin: RequestOrigin,
-        mut data_info_id: DataInfoId,
-        mut publisher: Arc<Publisher>,
-    ) {
-        // The socket's core may not have learned of the current incarnation yet.
-        Publisher::set_incarnation(&mut publisher, self.context.identity.incarnation);
-        debug_assert!(
-            self.context
-                .is_local(self.context.identity.home(&data_info_id))
-        );
-        let pending = PendingResponse::new(
-            origin,
-            publisher.register_id.clone(),
-            publisher.precedence.version,
-        );
-        let (stats, actions) = (&mut self.context.stats, &mut self.side.registration_actions);
-        let registrations = &mut self.side.registrations;
-        match registrations.register(pending, &mut data_info_id, &publisher, stats, actions) {
-            Some(token) => self.send_to_owner(ToData::Put {
-                data_info_id,
-                publisher,
-                token,
-            }),
-            None => self.perform_registration_actions(),
-        }
-    }
-
-    fn on_unregister(
-        &mut self,
-        origin: RequestOrigin,
-        data_info_id: DataInfoId,
-        register_id: RegisterId,
-        precedence: Precedence,
-    ) {
-        debug_assert!(
-            self.context
-                .is_local(self.context.identity.home(&data_info_id))
-        );
-        let pending = PendingResponse::new(origin, register_id.clone(), precedence.version);
-        let holder = self.context.holder(origin.connect_id);
-        let registrations = &mut self.side.registrations;
-        let actions = &mut self.side.registration_actions;
-        let overridden = self.side.overrides.of(&data_info_id).map(|_| {
-            let publisher = registrations.find(&data_info_id, &register_id).cloned();
-            (data_info_id.clone(), register_id.clone(), publisher)
-        });
-        registrations.unregister(
-            pending,
-            data_info_id,
-            register_id,
-            holder,
-            precedence,
-            actions,
-        );
-        if let Some((service, id, publisher)) = overridden
-            && registrations.find(&service, &id).is_none()
-        {
-            let overrides = &mut self.side.overrides;
-            overrides.on_deregistered(&service, &id, publisher.as_deref());
-        }
-        self.perform_registration_actions();
-    }
-
-    #[inline]
-    fn on_closed(&mut self, connect_id: ConnectId, closed_by: ClosedBy) {
-        let side = &mut *self.side;
-        let (registrations, actions) = (&mut side.registrations, &mut side.registration_actions);
-        side.degraded
-            .on_closed(connect_id, closed_by, registrations);
-        registrations.on_closed(self.now.monotonic, connect_id, closed_by, actions);
-        self.perform_registration_actions();
-    }
-
-    fn on_revoke(&mut self, core: CoreId, revocation: &Revocation) {
-        let actions = &mut self.side.registration_actions;
-        let messages = self.side.registrations.revoke(core, revocation, actions);
-        self.perform_registration_actions();
-        for message in messages {
-            self.send_to_socket(core, message);
-        }
-    }
-
-    /// Ends the overrides of a registration, unless another connection has taken it over.
-    fn on_deregistering(&mut self, connect_id: ConnectId, service: &DataInfoId, id: &RegisterId) {
-        let publisher = self.side.registrations.find(service, id).map(Arc::as_ref);
-        if publisher.is_none_or(|it| it.holder.connect_id == connect_id) {
-            self.side.overrides.on_deregistered(service, id, publisher);
-        }
-    }
-
-    fn on_drop_publishers(&mut self, connect_id: ConnectId, clients: &ClientSelector) {
-        let actions = &mut self.side.registration_actions;
-        let publishers = self
-            .side
-            .registrations
-            .drop_publishers(connect_id, clients, actions);
-        self.perform_registration_actions();
-        self.send_to_socket(
-            connect_id.core,
-            ToSocket::PublishersDropped {
-                connect_id,
-                publishers,
-            },
-        );
     }
 
     fn on_watch(&mut self, core: CoreId, data_info_id: DataInfoId, projection: Projection) {

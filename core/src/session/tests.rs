@@ -10,6 +10,7 @@ mod flow_control;
 mod groups;
 mod history;
 mod interests;
+mod leases;
 mod node;
 mod operators;
 mod overrides;

@@ -208,7 +208,7 @@ impl Nacos {
         meta: &MetaState,
     ) {
         let service = match push.key.projection {
-            Projection::Instances(_) => push.body,
+            Projection::Instances(_) => push.body.clone(),
             // A client that may not subscribe receives an empty list in the Nacos format.
             _ => {
                 let time = time_scale::current(meta).ref_time(push.version);
@@ -216,7 +216,7 @@ impl Nacos {
             }
         };
         // An empty body stands for a list that is too large to send.
-        if connection.deliver_list(&push.register_ids, &service) || service.is_empty() {
+        if !connection.deliver_list(Clock::monotonic(), &push, &service) || service.is_empty() {
             return self.gateway.acknowledge(connection, number);
         }
         let Some(datagrams) = connection.datagrams.borrow().clone() else {
@@ -233,12 +233,13 @@ impl Nacos {
         }
     }
 
-    /// Checks gRPC timeouts, expires polls and retries notifications.
+    /// Checks gRPC timeouts, expires polls, and repeats pushes and notifications.
     pub(crate) fn sweep(self: &Rc<Self>, now: Instant) {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.expire_calls(now);
         }
         self.expire_pollers(now);
+        self.gateway.repeat_pushes(now);
         self.gateway.retry_config_notifications(now);
         self.config_queries.clear();
     }

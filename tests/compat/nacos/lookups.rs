@@ -39,7 +39,7 @@ fn concurrent_python_lookups_return_their_own_service_and_stay_current() {
 #[test]
 fn a_java_consumer_that_subscribes_during_a_registration_gets_the_current_list() {
     let node = node(1);
-    let mut consumer = warm_consumer(NEWEST, &node);
+    let mut consumer = ready_consumer(NEWEST, &node);
     let mut registered = Registered::new();
 
     for number in 0..COLLISIONS {
@@ -67,7 +67,7 @@ fn look_up_changing_services(kind: ClientKind) {
         .collect();
 
     for node in &nodes {
-        let mut consumer = warm_consumer(kind, node);
+        let mut consumer = ready_consumer(kind, node);
         let Lookups { lists, errors } = thread::scope(|scope| {
             let lookups = scope.spawn(|| look_up(&mut consumer, &services));
             while !lookups.is_finished() {
@@ -149,13 +149,12 @@ fn look_up(consumer: &mut SimClient, services: &[String]) -> Lookups {
     Lookups { lists, errors }
 }
 
-/// A client that has made one lookup. On a busy host, a JVM that still loads its classes can store
-/// a response even later than the repeated push.
-fn warm_consumer(kind: ClientKind, node: &Rollcall) -> SimClient {
+/// A client whose connection is ready.
+fn ready_consumer(kind: ClientKind, node: &Rollcall) -> SimClient {
     let mut consumer = SimClient::connected_to(kind, node);
     let deadline = Instant::now() + WAIT_TIMEOUT;
     // An SDK rejects calls until it is connected.
-    while let Some(error) = look_up(&mut consumer, &["warm-up".to_owned()]).errors.pop() {
+    while let Some(error) = look_up(&mut consumer, &["ready".to_owned()]).errors.pop() {
         assert!(Instant::now() < deadline, "{error}");
     }
     consumer

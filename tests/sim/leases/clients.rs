@@ -40,6 +40,8 @@ pub(super) struct SimLeaseClient {
     /// The node that has the client's open request.
     pub(super) waits_for: Option<NodeId>,
     sent_at: Instant,
+    /// When its last registration was confirmed. A lease's timers wait for that.
+    registered_at: Instant,
     /// Until when the client must be listed by its latest response, and by the one before.
     listed_until: [Instant; 2],
     /// Whether the history says that the client is listed.
@@ -63,6 +65,7 @@ impl SimLeaseClient {
             next_request_at: Instant::default(),
             waits_for: None,
             sent_at: Instant::default(),
+            registered_at: Instant::default(),
             listed_until: Default::default(),
             is_in_history: false,
         }
@@ -108,6 +111,9 @@ impl SimLeaseClient {
         faults: &FaultHistory,
     ) {
         self.waits_for = None;
+        if let Ok(LeaseReply::Registered { .. }) = reply {
+            self.registered_at = now;
+        }
         match reply {
             Err(_) => {}
             Ok(_) if self.phase == Phase::Deregistering => self.phase = Phase::Deregistered(now),
@@ -151,6 +157,8 @@ impl SimLeaseClient {
                 matches!(self.phase, Phase::Deregistering | Phase::Deregistered(_));
             let is_possible = match entry.cause {
                 Cause::Deregistered => has_deregistered,
+                // During a handover, the home's removal may arrive before that of the other node.
+                Cause::Moved if has_deregistered || self.phase == Phase::Silent => true,
                 Cause::HeartbeatTimeout | Cause::GraceExpired | Cause::Resync => true,
                 _ => self.is_in_history,
             };
@@ -179,7 +187,7 @@ impl SimLeaseClient {
         let gone_by = match self.phase {
             Phase::Deregistered(at) => deadline(at.max(faults.healed_at)),
             Phase::Silent => {
-                let since = self.sent_at.max(faults.resumed_at);
+                let since = self.sent_at.max(self.registered_at).max(faults.resumed_at);
                 let unhealthy_by = deadline(since + limits::NACOS_HEARTBEAT_TIMEOUT);
                 if self.ttl.is_none() && now >= unhealthy_by && is_healthy {
                     return Err(format!("healthy without heartbeats: {self:?}"));

@@ -23,12 +23,18 @@ pub(super) enum FaultStep {
     Stall(NodeId, Duration),
     /// The links between two session nodes are down.
     Cut([NodeId; 2], Duration),
+    /// All links of a node go down. It keeps running.
+    Partition(NodeId),
+    /// It reaches the other session nodes again, and joins as a new incarnation.
+    Rejoin(NodeId),
+    /// Its link to the data node is back too.
+    Relink(NodeId),
 }
 
 /// When faults last happened or will end.
 #[derive(Debug, Default)]
 pub(super) struct FaultHistory {
-    /// A node exited.
+    /// A node exited or was cut off.
     pub(super) lost_at: Instant,
     /// A node resumed after a stall.
     pub(super) resumed_at: Instant,
@@ -51,7 +57,7 @@ pub(super) fn random_fault(random: &mut Random) -> Vec<(u64, FaultStep)> {
     let back_ms = 4_000 + random.below(20_000);
     let (exit, remove) = (FaultStep::Exit(node), FaultStep::Remove(node));
     let start = FaultStep::Start(node);
-    match random.below(5) {
+    match random.below(7) {
         0 => vec![(0, exit), (DETECTION_MS, remove), (back_ms, start)],
         // It is back before the cluster has noticed.
         1 => vec![(0, exit), (200 + random.below(1_000), start)],
@@ -62,6 +68,15 @@ pub(super) fn random_fault(random: &mut Random) -> Vec<(u64, FaultStep)> {
             (back_ms, start),
         ],
         3 => vec![(0, FaultStep::Stall(node, length))],
-        _ => vec![(0, FaultStep::Cut([node, other], length))],
+        4 => vec![(0, FaultStep::Cut([node, other], length))],
+        _ => {
+            let healed_ms = 2_500 + random.below(3_000);
+            vec![
+                (0, FaultStep::Partition(node)),
+                (DETECTION_MS, remove),
+                (healed_ms, FaultStep::Rejoin(node)),
+                (healed_ms + random.below(2_000), FaultStep::Relink(node)),
+            ]
+        }
     }
 }

@@ -177,6 +177,10 @@ impl LeaseNode {
                     let id = self.submit(&key, |info| ClientRequest::Publisher { info, boxes });
                     self.publishes.insert(id, (core, number));
                 }
+                LeaseEffect::Check { key, text, .. } => {
+                    let boxes = [&*text].into_iter().collect();
+                    self.submit(&key, |info| ClientRequest::CheckLease(info, boxes));
+                }
                 LeaseEffect::Remove { key, cause, .. } => {
                     assert!(self.connections.contains_key(key.client()));
                     self.submit(&key, |info| ClientRequest::Withdraw(info, cause));

@@ -43,6 +43,10 @@ pub(super) struct LeaseWorld {
     /// The inputs on their way to a node, in order, with their time of arrival.
     in_flight: BTreeMap<(NodeId, NodeId), VecDeque<(Instant, NodeInput)>>,
     cut: Option<([NodeId; 2], Instant)>,
+    /// The node that reaches no other.
+    partitioned: Option<NodeId>,
+    /// The node that has no link to the data node.
+    unlinked: Option<NodeId>,
     steps: VecDeque<(Instant, FaultStep)>,
     faults: FaultHistory,
     clients: Vec<SimLeaseClient>,
@@ -78,6 +82,8 @@ impl LeaseWorld {
             table_version: TableVersion::default(),
             in_flight: BTreeMap::new(),
             cut: None,
+            partitioned: None,
+            unlinked: None,
             steps,
             faults: FaultHistory::default(),
             clients: (0..CLIENTS).map(SimLeaseClient::new).collect(),
@@ -142,6 +148,21 @@ impl LeaseWorld {
                 self.cut = Some((nodes, now + length));
                 self.faults.healed_at = now + length;
             }
+            FaultStep::Partition(node) => {
+                (self.partitioned, self.unlinked) = (Some(node), Some(node));
+                self.faults.lost_at = now;
+            }
+            FaultStep::Rejoin(node) => {
+                let incarnation = Incarnation(self.random.next());
+                self.nodes.get_mut(&node).expect("it runs").incarnation = incarnation;
+                self.partitioned = None;
+                self.add_member(node, incarnation);
+                self.announce_members();
+            }
+            FaultStep::Relink(node) => {
+                (self.unlinked, self.faults.healed_at) = (None, now);
+                self.link(node);
+            }
         }
     }
 
@@ -149,12 +170,7 @@ impl LeaseWorld {
         let (incarnation, skew_ms) = (Incarnation(self.random.next()), self.random.below(1_000));
         self.nodes
             .insert(node, LeaseNode::new(node, incarnation, self.now, skew_ms));
-        let member = HomeCandidate {
-            node,
-            incarnation,
-            ..HomeCandidate::default()
-        };
-        self.members.insert(node, member);
+        self.add_member(node, incarnation);
         // A node serves no client before it knows the members.
         for core in (0..CORES).map(CoreId) {
             let members = self.members.values().copied().collect();
@@ -163,6 +179,19 @@ impl LeaseWorld {
             inbox.push_back(NodeInput::Lease(core, LeaseEvent::Homes(homes)));
         }
         self.announce_members();
+        self.link(node);
+    }
+
+    fn add_member(&mut self, node: NodeId, incarnation: Incarnation) {
+        let member = HomeCandidate {
+            node,
+            incarnation,
+            ..HomeCandidate::default()
+        };
+        self.members.insert(node, member);
+    }
+
+    fn link(&mut self, node: NodeId) {
         self.send(DATA_NODE, node, NodeInput::Linked(DATA_NODE));
         self.send(node, DATA_NODE, NodeInput::Linked(node));
     }
@@ -172,7 +201,12 @@ impl LeaseWorld {
         self.table_version = self.table_version.next();
         let table = Arc::new(self.table());
         let members = Vec::from_iter(self.members.values().copied());
-        for node in Vec::from_iter(self.nodes.keys().copied()) {
+        let reached = self
+            .nodes
+            .keys()
+            .copied()
+            .filter(|&it| Some(it) != self.partitioned);
+        for node in Vec::from_iter(reached) {
             let inbox = &mut self.nodes.get_mut(&node).expect("it runs").inbox;
             inbox.push_back(NodeInput::Table(Arc::clone(&table)));
             for core in (0..CORES).map(CoreId).filter(|_| node != DATA_NODE) {
@@ -230,6 +264,10 @@ impl LeaseWorld {
         let is_cut = self.cut.is_some_and(|(nodes, until)| {
             self.now.monotonic < until && nodes.contains(&from.node) && nodes.contains(&to)
         });
+        let is_cut = is_cut
+            || self
+                .partitioned
+                .is_some_and(|it| it == from.node || it == to);
         let is_dropped = self.drops_offers && format!("{message:?}").contains("Offer(");
         if is_cut || !self.nodes.contains_key(&to) {
             let unsent = NodeInput::Lease(from.core, LeaseEvent::Unsent(message));
@@ -267,6 +305,8 @@ impl LeaseWorld {
                     NodeOutput::Lease(core, to, message) => {
                         self.send_lease(NodeCore { node, core }, to, message);
                     }
+                    NodeOutput::Peer(to, _)
+                        if self.unlinked.is_some_and(|it| it == node || it == to) => {}
                     NodeOutput::Peer(to, message) => {
                         self.send(node, to, NodeInput::Peer(node, message));
                     }

@@ -74,6 +74,15 @@ pub enum LeaseEffect {
         /// Why it is published.
         cause: Cause,
     },
+    /// Have the session publish a lease again if it is not listed. This has no result.
+    Check {
+        /// The lease.
+        key: Arc<LeaseKey>,
+        /// The caller whose permission the registration depends on.
+        holder: Caller,
+        /// The value.
+        text: Arc<str>,
+    },
     /// Remove the registration of a lease.
     Remove {
         /// The lease.

@@ -72,6 +72,10 @@ pub(super) struct Lease {
     /// The client waits for the result of its registration, and cannot renew meanwhile.
     pub(super) is_awaited: bool,
     pub(super) publication: Publication,
+    /// The number of renewals since the lease was last published or checked.
+    pub(super) unchecked_renewals: u8,
+    /// Until then, offers count as repeats of the one that made this home publish the lease.
+    pub(super) handover_until: Instant,
     pub(super) placement: Placement,
     pub(super) sharing: Sharing,
 }
@@ -87,6 +91,8 @@ impl Lease {
             is_overdue: false,
             is_awaited: false,
             publication: Publication::Copy,
+            unchecked_renewals: 0,
+            handover_until: Instant::default(),
             placement,
             sharing: Sharing::default(),
         }
@@ -101,6 +107,23 @@ impl Lease {
         self.stamp = stamp.max(self.stamp.saturating_add(1));
         self.renewed_at = now;
         self.is_overdue = false;
+    }
+
+    /// Counts a renewal that publishes nothing. Returns true if a check is due.
+    pub(super) fn count_unchecked_renewal(&mut self) -> bool {
+        self.unchecked_renewals = (self.unchecked_renewals + 1) % limits::LEASE_RENEWALS_PER_CHECK;
+        self.unchecked_renewals == 0
+    }
+
+    /// Records an offer to the home. Returns true if the home has to publish the lease again before
+    /// the sender withdraws its own registration: a confirmation from before a partition does not
+    /// prove that the owner still lists the home's.
+    pub(super) fn on_offer_to_home(&mut self, now: Instant) -> bool {
+        let is_new = now >= self.handover_until;
+        if is_new {
+            self.handover_until = now + limits::LEASE_HANDOVER_TIME;
+        }
+        is_new && !self.is_copy() || self.publication == Publication::Unconfirmed
     }
 
     /// The text that subscribers see.

@@ -154,6 +154,7 @@ impl LeaseTable {
         });
         let interval_ms = terms.interval_ms;
         if is_renewal {
+            self.check_if_due(&key, out);
             return Some(Ok(LeaseReply::Renewed { interval_ms }));
         }
         let pending = PendingPublish {
@@ -205,8 +206,9 @@ impl LeaseTable {
                 shortest_ms = shortest_ms.min(lease.terms.interval_ms);
                 cause
             });
-            if let Some(cause) = cause.flatten() {
-                self.publish(key, cause, out);
+            match cause.flatten() {
+                Some(cause) => self.publish(key, cause, out),
+                None => self.check_if_due(key, out),
             }
         }
         if keys.is_empty() {
@@ -215,6 +217,17 @@ impl LeaseTable {
         LeaseReply::Renewed {
             interval_ms: shortest_ms,
         }
+    }
+
+    fn check_if_due(&mut self, key: &Arc<LeaseKey>, out: &mut Effects) {
+        let check = self.store.update(key, |lease| {
+            lease.count_unchecked_renewal().then(|| LeaseEffect::Check {
+                key: Arc::clone(key),
+                holder: lease.holder.clone(),
+                text: lease.visible_text(),
+            })
+        });
+        out.extend(check.flatten());
     }
 
     fn end(&mut self, write: &LeaseWrite, out: &mut Effects) -> LeaseReply {
@@ -250,6 +263,7 @@ impl LeaseTable {
         let number = self.last_number;
         out.extend(self.store.update(&pending.key, |lease| {
             lease.publication = Publication::Pending(number);
+            lease.unchecked_renewals = 0;
             lease.is_awaited |= pending.waiting.is_some();
             LeaseEffect::Publish {
                 number,
@@ -278,9 +292,12 @@ impl LeaseTable {
         };
         let lease = self.store.get(&pending.key);
         let is_latest = lease.is_some_and(|it| it.publication == Publication::Pending(number));
+        // A request that a later one has overtaken still waits for its own success.
+        let needs_retry =
+            is_latest || pending.waiting.is_some() && lease.is_some_and(|it| !it.is_copy());
         let (publication, result) = match result {
             Ok(()) => (Some(Publication::Confirmed), Ok(())),
-            Err(PublishError::Superseded(_)) if is_latest && !pending.is_retry => {
+            Err(PublishError::Superseded(_)) if needs_retry && !pending.is_retry => {
                 pending.is_retry = true;
                 return self.start_publish(pending, out);
             }
@@ -441,16 +458,17 @@ impl LeaseTable {
         }
         let create = || Lease::new(offer.holder.clone(), offer.terms.clone(), placement);
         let key = self.store.find_or_insert(offer.key.clone(), create);
-        let has_changed = self.store.update(&key, |lease| {
+        // What an isolated node confirms is listed only on that node.
+        let is_home = placement.is_home && !self.homes.is_isolated();
+        let must_publish = self.store.update(&key, |lease| {
             let sender = placement.partner.filter(|it| it.node == call.from.node);
-            lease.merge(now, offer, sender)
+            let is_unproven = is_home && lease.on_offer_to_home(now);
+            lease.merge(now, offer, sender) || is_unproven
         });
-        if has_changed == Some(true) {
+        if must_publish == Some(true) {
             self.publish(&key, Cause::Registered, out);
         }
         let publication = self.store.get(&key).map(|it| it.publication);
-        // What an isolated node confirms is listed only on that node.
-        let is_home = placement.is_home && !self.homes.is_isolated();
         if is_home && publication == Some(Publication::Confirmed) {
             OfferOutcome::Published
         } else {

@@ -282,6 +282,23 @@ fn a_superseded_registration_is_retried_once_and_a_refused_one_leaves_nothing() 
 }
 
 #[test]
+fn overlapping_registrations_that_are_superseded_each_succeed() {
+    let mut node = TestCluster::new(1);
+    node.unanswered = Some(Vec::new());
+    for _ in 0..2 {
+        assert!(node.request(1, &caller(None), put("one", 15)).is_none());
+    }
+
+    for (at, number) in node.unanswered.take().expect("it is set") {
+        let superseded = Err(PublishError::Superseded(refusal()));
+        node.handle(at, LeaseEvent::Published(number, superseded));
+
+        assert!(matches!(node.reply.take(), Some(Ok(REGISTERED))));
+    }
+    assert_eq!(node.texts(), ["one"]);
+}
+
+#[test]
 fn a_retry_does_not_revive_a_lease_that_has_ended() {
     let mut node = TestCluster::new(1);
     node.unanswered = Some(Vec::new());

@@ -7,6 +7,7 @@
 //!
 //! A client gets a success only when the owner has its change, or a degraded list shows it.
 
+mod checks;
 mod ending;
 mod ledger;
 mod pending;
@@ -55,6 +56,8 @@ pub(super) struct SessionRegistrations {
     busy_until: Instant,
     /// How long publishers stay after the server closes their connection.
     grace_period: Duration,
+    /// The number of renewed leases that a check has found missing from their list.
+    pub(super) unlisted_leases: u64,
 }
 
 impl SessionRegistrations {
@@ -67,6 +70,7 @@ impl SessionRegistrations {
             has_confirmed: false,
             busy_until: Instant::default(),
             grace_period: options.grace_period,
+            unlisted_leases: 0,
         }
     }
 
@@ -372,7 +376,10 @@ impl SessionRegistrations {
                 let refusal = RefusalReason::Superseded { by: removed };
                 actions.push(pending.refused(data_info_id, refusal));
             }
-            None if is_active => self.resend_above(data_info_id, register_id, removed, actions),
+            None if is_active => {
+                self.unlisted_leases += u64::from(change.is_check);
+                self.resend_above(data_info_id, register_id, removed, actions);
+            }
             None => {}
         }
     }
@@ -557,11 +564,15 @@ impl SessionRegistrations {
             actions.extend(ending.explain(&data_info_id, &register_id));
             let removal = Removal {
                 holder,
-                precedence,
+                precedence: ending.tombstone(precedence),
                 may_return: ending.may_return,
                 successor,
             };
+            let token = self.changes.next_token();
             self.send_removal(data_info_id, register_id, removal, None, actions);
+            if let Some(change) = self.changes.find(token) {
+                change.ending = Some(ending);
+            }
         }
     }
 

@@ -229,6 +229,7 @@ impl ServiceSide {
         // The records of services that this node owns are shared with its shard, which counts them.
         let unshared = |bytes: usize| (bytes as f64 * remote_share) as u64;
         let registrations = &self.registrations;
+        stats.leases_republished = registrations.unlisted_leases;
         let (watched, viewed) = self.interests.totals();
         let claim_bytes = registrations.count() * memory::SESSION_ENTRY_BYTES;
         stats.publishers = registrations.count() as u64;

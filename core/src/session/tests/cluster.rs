@@ -1,6 +1,7 @@
 //! A session in a cluster: what it sends to the new owner of a slot.
 
 mod departures;
+mod leases;
 mod resends;
 
 use std::sync::Arc;

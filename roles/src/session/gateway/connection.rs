@@ -7,11 +7,12 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
-use rollcall_core::gateway::{ConnectionIdentity, GrantTable};
+use rollcall_core::gateway::{ConnectionIdentity, GrantTable, ListCalls};
 use rollcall_core::history::CauseHint;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{ConnectId, DataInfoId, Name, RegisterId};
+use rollcall_core::model::names::{ConnectId, DataInfoId, Name};
 use rollcall_core::query::ClientInfo;
+use rollcall_core::session::pushes::PushContent;
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ClientResponse;
 use rollcall_io::datagrams::ConnectedUdpSocket;
@@ -103,14 +104,8 @@ pub(crate) struct GatewayConnection {
     last_number: Cell<u32>,
     /// The requests that await the session's response, by request number.
     pending_responses: RefCell<BTreeMap<u32, oneshot::Sender<ClientResponse>>>,
-    /// The calls that await the first list of a subscription.
-    pending_lists: RefCell<BTreeMap<RegisterId, PendingList>>,
-}
-
-struct PendingList {
-    sender: oneshot::Sender<Bytes>,
-    /// The client wants only this list, and no push.
-    is_once: bool,
+    /// The calls that are answered with a list.
+    pub(crate) list_calls: RefCell<ListCalls<oneshot::Sender<Bytes>>>,
 }
 
 impl GatewayConnection {
@@ -142,7 +137,7 @@ impl GatewayConnection {
             is_closed: Cell::default(),
             last_number: Cell::default(),
             pending_responses: RefCell::default(),
-            pending_lists: RefCell::default(),
+            list_calls: RefCell::default(),
         }
     }
 
@@ -162,7 +157,7 @@ impl GatewayConnection {
     pub(super) fn end(&self) {
         self.is_closed.set(true);
         self.pending_responses.take();
-        self.pending_lists.take();
+        self.list_calls.take();
         self.grants.take();
         if let Some(sink) = &*self.list_sink.borrow() {
             sink.on_closed();
@@ -177,6 +172,10 @@ impl GatewayConnection {
         // Bounded by the client's concurrent requests and its pushes.
         self.events.borrow_mut().push_back(event);
         !self.is_scheduled.replace(true)
+    }
+
+    pub(super) fn queued_events(&self) -> usize {
+        self.events.borrow().len()
     }
 
     pub(super) fn pop_event(&self) -> Option<GatewayEvent> {
@@ -208,36 +207,18 @@ impl GatewayConnection {
         }
     }
 
-    /// Returns a receiver for the list in the first push of a subscription.
-    pub(crate) fn await_list(
-        &self,
-        register_id: RegisterId,
-        is_once: bool,
-    ) -> oneshot::Receiver<Bytes> {
-        let (sender, receiver) = oneshot::channel();
-        let pending = PendingList { sender, is_once };
-        self.pending_lists.borrow_mut().insert(register_id, pending);
-        receiver
-    }
-
-    /// Stops waiting for the first list of a subscription.
-    pub(crate) fn cancel_list(&self, register_id: &RegisterId) {
-        self.pending_lists.borrow_mut().remove(register_id);
-    }
-
-    /// Completes the calls that wait for this list. Returns true if all were one-time queries, so
-    /// that no push is needed. A subscriber needs the push as well: after a reconnect it discards
-    /// the response and relies on the push.
-    pub(crate) fn deliver_list(&self, register_ids: &[RegisterId], list: &Bytes) -> bool {
-        let mut lists = self.pending_lists.borrow_mut();
-        let mut are_all_queries = true;
-        for register_id in register_ids {
-            are_all_queries &= lists.remove(register_id).is_some_and(|pending| {
-                // The caller may have stopped waiting.
-                let _ = pending.sender.send(list.clone());
-                pending.is_once
-            });
+    /// Completes the calls that wait for this list. Returns whether it must be pushed too.
+    pub(crate) fn deliver_list(&self, now: Instant, push: &PushContent, list: &Bytes) -> bool {
+        let (mut calls, service) = (self.list_calls.borrow_mut(), &push.key.data_info_id);
+        let mut is_pushed = false;
+        for id in &push.register_ids {
+            // The session may not have handled the end of a subscription or query yet.
+            if self.grants.borrow().subscription(service, id).is_some() {
+                let respond = |sender: oneshot::Sender<_>| drop(sender.send(list.clone()));
+                is_pushed |=
+                    calls.on_list(now, (service.clone(), id.clone()), push.version, respond);
+            }
         }
-        are_all_queries
+        is_pushed
     }
 }

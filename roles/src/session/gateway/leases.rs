@@ -14,7 +14,7 @@ use rollcall_core::gateway::leases::{
     LeaseClient, LeaseEffect, LeaseEvent, LeaseKey, LeaseMessage, LeaseReply, LeaseRequest, Leases,
     PublishError,
 };
-use rollcall_core::gateway::{Caller, Refusal, RefusalKind, check_name};
+use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind, check_name};
 use rollcall_core::history::Cause;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Machine};
@@ -205,7 +205,16 @@ impl Gateway {
                     gateway.on_lease_event(LeaseEvent::Published(number, result));
                 });
             }
-            LeaseEffect::Remove { key, holder, cause } => self.remove_lease(&key, &holder, cause),
+            LeaseEffect::Check { key, holder, text } => {
+                if let Some((connection, grant)) = self.registration_of(&key, &holder) {
+                    self.check_listed(&connection, &grant, &key.register_id(), &text);
+                }
+            }
+            LeaseEffect::Remove { key, holder, cause } => {
+                if let Some((connection, grant)) = self.registration_of(&key, &holder) {
+                    drop(self.remove(&connection, &grant, &key.register_id(), cause));
+                }
+            }
             LeaseEffect::Close(client) => {
                 let connection = self.leases.connections.borrow_mut().remove(&client);
                 if let Some(connection) = connection {
@@ -234,18 +243,19 @@ impl Gateway {
         let grant = self.authorize(holder, Permission::Publish, key.service())?;
         let connection = self.lease_connection(key.client(), holder)?;
         self.explain_publish(&connection, &grant, &key.register_id(), cause);
-        let response = self.publish(&connection, &grant, &key.register_id(), text);
-        Ok(async move { accepted(response).await.map_err(classify) })
+        let publish = self.publish(&connection, &grant, &key.register_id(), text);
+        Ok(async move { accepted(publish.response).await.map_err(classify) })
     }
 
-    fn remove_lease(&self, key: &LeaseKey, holder: &Caller, cause: Cause) {
+    /// The connection and the grant of a lease. A registration that has lost either has ended.
+    fn registration_of(
+        &self,
+        key: &LeaseKey,
+        holder: &Caller,
+    ) -> Option<(Rc<GatewayConnection>, Grant)> {
         let connection = self.leases.connections.borrow().get(key.client()).cloned();
         let grant = self.authorize(holder, Permission::Publish, key.service());
-        // A registration that has lost its connection or its grant has ended already.
-        let (Some(connection), Ok(grant)) = (connection, grant) else {
-            return;
-        };
-        drop(self.remove(&connection, &grant, &key.register_id(), cause));
+        connection.zip(grant.ok())
     }
 
     /// The connection of a client. It has the address of the caller that needed it first.

@@ -9,6 +9,8 @@ use rollcall_core::gateway::{
     Grant, HeldRegistration, ListFormat, Refusal, RefusalKind, check_name,
 };
 use rollcall_core::history::{Cause, CauseHint};
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, Name, RegisterId};
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
@@ -23,6 +25,12 @@ use super::connection::{GatewayConnection, GatewayEvent};
 
 /// Receives the session's response to a request.
 pub(crate) type PendingResponse = oneshot::Receiver<ClientResponse>;
+
+/// A publish request that awaits the session.
+pub(crate) struct PendingPublish {
+    number: u32,
+    pub(super) response: PendingResponse,
+}
 
 /// The reason why the session did not accept a request.
 #[derive(Debug, thiserror::Error)]
@@ -50,12 +58,18 @@ impl Gateway {
         grant: &Grant,
         id: &RegisterId,
         text: &str,
-    ) -> PendingResponse {
-        let held = HeldRegistration::publisher(grant, id);
-        self.register(connection, id, held, |info| ClientRequest::Publisher {
-            info,
-            boxes: Some([text].into_iter().collect()),
-        })
+    ) -> PendingPublish {
+        let (held, number) = (
+            HeldRegistration::publisher(grant, id),
+            connection.next_number(),
+        );
+        let response = self.register(connection, number, id, held, |info| {
+            ClientRequest::Publisher {
+                info,
+                boxes: Some([text].into_iter().collect()),
+            }
+        });
+        PendingPublish { number, response }
     }
 
     /// Awaits the response to a publish, and retries once if it was superseded.
@@ -65,15 +79,42 @@ impl Gateway {
         grant: &Grant,
         id: &RegisterId,
         text: &str,
-        response: PendingResponse,
+        publish: PendingPublish,
     ) -> Result<(), RegistrationError> {
-        match accepted(response).await {
+        match accepted(publish.response).await {
             // A removal stamped by a clock that runs ahead won. A new request is stamped later than
             // that removal.
             Err(RegistrationError::Refused(RefusalReason::Superseded { .. })) => {
-                accepted(self.publish(connection, grant, id, text)).await
+                // A retry would undo an overlapping call that has changed or removed the instance.
+                if connection.grants.borrow().latest_request(grant, id) != Some(publish.number) {
+                    return Ok(());
+                }
+                accepted(self.publish(connection, grant, id, text).response).await
             }
             result => result,
+        }
+    }
+
+    /// Has the session publish an instance of the connection again if it is not listed.
+    pub(super) fn check_listed(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        grant: &Grant,
+        id: &RegisterId,
+        text: &str,
+    ) {
+        let held = connection
+            .grants
+            .borrow()
+            .publisher(grant, id)
+            .map(|it| it.session_id.clone());
+        if let Some(session_id) = held
+            && connection.queued_events() < limits::LEASE_CHECK_BACKLOG_MAX
+        {
+            let info = self.registration(connection, grant.service(), session_id);
+            let request = ClientRequest::CheckLease(info, [text].into_iter().collect());
+            let number = connection.next_number();
+            self.queue_event(connection, GatewayEvent::Request { number, request });
         }
     }
 
@@ -135,9 +176,29 @@ impl Gateway {
         format: ListFormat,
     ) -> PendingResponse {
         let held = HeldRegistration::subscription(grant, id, format.clone());
-        self.register(connection, id, held, |info| {
+        self.register(connection, connection.next_number(), id, held, |info| {
             subscription(info, format, true)
         })
+    }
+
+    /// Pushes the lists again that a client may have overwritten with an older response. The
+    /// session pushes the current list whenever a subscription is repeated.
+    pub(crate) fn repeat_pushes(&self, now: Instant) {
+        for (_, connection) in &*self.connections.borrow() {
+            let due = connection.list_calls.borrow_mut().take_repeats(now);
+            for (service, id) in due {
+                let held = connection
+                    .grants
+                    .borrow()
+                    .subscription(&service, &id)
+                    .cloned();
+                if let Some(held) = held
+                    && let Some(format) = held.format
+                {
+                    drop(self.subscribe(connection, &held.grant, &id, format));
+                }
+            }
+        }
     }
 
     /// Ends a subscription, if it exists.
@@ -161,6 +222,7 @@ impl Gateway {
     fn register(
         &self,
         connection: &Rc<GatewayConnection>,
+        number: u32,
         id: &RegisterId,
         held: HeldRegistration,
         request: impl FnOnce(RegistrationInfo) -> ClientRequest,
@@ -178,7 +240,6 @@ impl Gateway {
             return answered(ClientResponse::Refused(refused));
         }
         let info = self.registration(connection, held.grant.service(), held.session_id.clone());
-        let number = connection.next_number();
         let replaced = connection.grants.borrow_mut().insert(number, id, held);
         let response = self.submit(connection, number, request(info));
         drop(replaced.map(|held| self.withdraw(connection, held, Cause::Replaced)));
@@ -194,7 +255,11 @@ impl Gateway {
     ) -> PendingResponse {
         let info = self.registration(connection, held.grant.service(), held.session_id);
         let request = match held.format {
-            Some(format) => subscription(info, format, false),
+            Some(format) => {
+                let id = (info.data_info_id.clone(), info.register_id.clone());
+                connection.list_calls.borrow_mut().on_unsubscribed(&id);
+                subscription(info, format, false)
+            }
             None if cause == Cause::Deregistered => ClientRequest::Deregister(info),
             None => ClientRequest::Withdraw(info, cause),
         };

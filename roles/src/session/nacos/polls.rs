@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
-use rollcall_core::gateway::{Grant, Refusal, RefusalKind};
+use rollcall_core::gateway::{Grant, ListCallKind, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, DataInfoId, OwnerTag, RegisterId};
@@ -187,7 +187,8 @@ impl Nacos {
                     .unsubscribe(connection, &key.0, &replaced.register_id),
             );
         }
-        let list = self.subscribe_and_wait(connection, &grant, &register_id, filter, true);
+        let list =
+            self.subscribe_and_wait(connection, &grant, &register_id, filter, ListCallKind::Poll);
         let list = list.await;
         if list.is_err() {
             let mut subscriptions = poller.subscriptions.borrow_mut();

@@ -3,8 +3,11 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use futures_channel::oneshot;
 use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Caller, Grant, ListFormat, Refusal, RefusalKind};
+use rollcall_core::gateway::{
+    Caller, Grant, ListCallKind, ListFormat, Refusal, RefusalKind, SubscriptionId,
+};
 use rollcall_core::limits;
 use rollcall_core::model::names::RegisterId;
 use rollcall_core::protocol::nacos::{InstanceFilter, NacosService, service_info};
@@ -15,19 +18,25 @@ use crate::session::gateway::{Gateway, GatewayConnection};
 
 use super::Nacos;
 
-/// The subscription of a one-time query. It ends on drop, because the client may disconnect.
-struct Query<'a> {
+/// A call that waits for a list. It ends on drop, because the client may cancel it.
+struct WaitingCall<'a> {
     gateway: &'a Gateway,
     connection: &'a Rc<GatewayConnection>,
-    grant: &'a Grant,
-    id: RegisterId,
+    id: SubscriptionId,
+    number: u32,
+    kind: ListCallKind,
 }
 
-impl Drop for Query<'_> {
+impl Drop for WaitingCall<'_> {
     fn drop(&mut self) {
-        self.connection.cancel_list(&self.id);
-        let service = self.grant.service();
-        drop(self.gateway.unsubscribe(self.connection, service, &self.id));
+        let (connection, (service, id)) = (self.connection, &self.id);
+        connection
+            .list_calls
+            .borrow_mut()
+            .end(self.id.clone(), self.number);
+        if self.kind == ListCallKind::Query {
+            drop(self.gateway.unsubscribe(connection, service, id));
+        }
     }
 }
 
@@ -39,14 +48,9 @@ impl Nacos {
         grant: &Grant,
         filter: InstanceFilter,
     ) -> Result<Bytes, Refusal> {
-        let query = Query {
-            gateway: &self.gateway,
-            connection,
-            grant,
-            id: RegisterId::new(&format!("{}?{}", connection.name, connection.next_number())),
-        };
-        let list = self.subscribe_and_wait(connection, grant, &query.id, filter, true);
-        list.await
+        let id = RegisterId::new(&format!("{}?{}", connection.name, connection.next_number()));
+        let list = self.first_list(connection, grant, id, filter, ListCallKind::Query);
+        list.await?.ok_or_else(no_list)
     }
 
     /// The list in the response to an unsubscribe. Clients need one even if it is not available.
@@ -66,32 +70,54 @@ impl Nacos {
         service_info::encode_empty(&service.id(), 0).into()
     }
 
-    /// Subscribes and waits for the first list. With `is_once`, that list is not also pushed.
+    /// Subscribes and returns the current list, even if an overlapping call unsubscribes.
     pub(super) async fn subscribe_and_wait(
         &self,
         connection: &Rc<GatewayConnection>,
         grant: &Grant,
         id: &RegisterId,
         filter: InstanceFilter,
-        is_once: bool,
+        kind: ListCallKind,
     ) -> Result<Bytes, Refusal> {
-        let list = connection.await_list(id.clone(), is_once);
-        let format = ListFormat::Instances(filter);
-        if let Err(error) = accepted(self.gateway.subscribe(connection, grant, id, format)).await {
-            connection.cancel_list(id);
-            return Err(error.into());
+        let list = self.first_list(connection, grant, id.clone(), filter.clone(), kind);
+        match list.await? {
+            Some(list) => Ok(list),
+            None => self.query(connection, grant, filter).await,
         }
-        let unavailable = |message| Err(Refusal::new(RefusalKind::Unavailable, message));
-        match rt::timeout(limits::NACOS_LIST_TIMEOUT, list).await {
-            Some(Ok(list)) if list.is_empty() => {
-                unavailable("the list of this service exceeds [session] list_bytes_max")
-            }
-            Some(Ok(list)) => Ok(list),
-            Some(Err(_)) | None => {
-                connection.cancel_list(id);
-                unavailable("instance list not available yet; retry")
-            }
+    }
+
+    /// Subscribes and waits for the first list. Returns `None` if the subscription ends first.
+    async fn first_list(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        grant: &Grant,
+        id: RegisterId,
+        filter: InstanceFilter,
+        kind: ListCallKind,
+    ) -> Result<Option<Bytes>, Refusal> {
+        let response =
+            self.gateway
+                .subscribe(connection, grant, &id, ListFormat::Instances(filter));
+        let call = WaitingCall {
+            gateway: &self.gateway,
+            connection,
+            id: (grant.service().clone(), id),
+            number: connection.next_number(),
+            kind,
+        };
+        let (sender, list) = oneshot::channel();
+        connection
+            .list_calls
+            .borrow_mut()
+            .begin(call.id.clone(), call.number, kind, sender);
+        accepted(response).await?;
+        let list = rt::timeout(limits::NACOS_LIST_TIMEOUT, list).await;
+        let list = list.ok_or_else(no_list)?.ok();
+        if list.as_ref().is_some_and(Bytes::is_empty) {
+            let message = "the list of this service exceeds [session] list_bytes_max";
+            return Err(Refusal::new(RefusalKind::Unavailable, message));
         }
+        Ok(list)
     }
 
     pub(super) fn instance_filter(
@@ -106,4 +132,11 @@ impl Nacos {
             is_grouped,
         }
     }
+}
+
+fn no_list() -> Refusal {
+    Refusal::new(
+        RefusalKind::Unavailable,
+        "instance list not available yet; retry",
+    )
 }

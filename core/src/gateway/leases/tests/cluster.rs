@@ -161,6 +161,9 @@ impl TestCluster {
                         self.handle(at, LeaseEvent::Published(number, result));
                     }
                 }
+                LeaseEffect::Check { key, text, .. } => {
+                    self.published.entry((key, at.node)).or_insert(text);
+                }
                 LeaseEffect::Remove { key, cause, .. } => {
                     assert!(self.published.remove(&(key, at.node)).is_some());
                     self.removals.push(cause);

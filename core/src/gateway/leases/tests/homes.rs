@@ -312,3 +312,45 @@ fn copies_take_bounded_memory() {
     let copies = cluster.published.len() - on(other);
     assert!((4..=8).contains(&copies), "{copies} of {}", on(busier));
 }
+
+#[test]
+fn a_home_that_returns_from_a_partition_publishes_before_the_other_node_withdraws() {
+    let (mut cluster, home) = with_provider();
+    let all = cluster.members.clone();
+    cluster.broadcast(|me| {
+        let seen = all.iter().filter(|it| me.node == home || it.node != home);
+        LeaseEvent::Homes(Homes::new(me, cluster::CORES, seen.copied().collect()))
+    });
+    cluster.published.retain(|(_, node), _| *node != home);
+    cluster.wait(3_000);
+    assert_ne!(cluster.holder(), home);
+
+    cluster.announce_members();
+
+    for _ in 0..10 {
+        cluster.wait(100);
+        assert!(!cluster.published.is_empty());
+    }
+    assert_eq!(cluster.holder(), home);
+}
+
+#[test]
+fn an_unlisted_lease_is_back_within_two_renewals() {
+    let kinds = [
+        (register(ADDRESS), beat(ADDRESS, LIGHT)),
+        (put("one", 300), put("one", 300)),
+    ];
+    for (registration, renewal) in kinds {
+        let mut cluster = TestCluster::new(3);
+        cluster.send(1, registration);
+        for _ in 0..3 {
+            cluster.published.clear();
+
+            cluster.send(1, renewal.clone());
+            cluster.send(2, renewal.clone());
+
+            assert_eq!(cluster.published.len(), 1);
+            cluster.send(3, renewal.clone());
+        }
+    }
+}

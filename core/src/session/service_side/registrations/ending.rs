@@ -2,6 +2,7 @@
 
 use crate::history::{Cause, CauseHint, HintKind};
 use crate::model::names::{DataInfoId, RegisterId};
+use crate::model::publisher::Precedence;
 
 use super::RegistrationAction;
 
@@ -23,6 +24,20 @@ impl ClaimEnding {
         cause: Cause::HeartbeatTimeout,
         may_return: true,
     };
+
+    /// The tombstone that the removal of a claim leaves. A node that hands a registration over, or
+    /// misses its renewals, does not know that the provider is gone. Its tombstone must not hide
+    /// the older claim that another node resyncs later.
+    pub(super) fn tombstone(self, claim: Precedence) -> Precedence {
+        match self.cause {
+            Cause::Moved | Cause::HeartbeatTimeout if !self.may_return => Precedence {
+                version: claim.version,
+                timestamp: 0,
+                stamp: 0,
+            },
+            _ => claim,
+        }
+    }
 
     /// The hint for the owner, unless the removal itself implies the cause.
     pub(super) fn explain(

@@ -23,6 +23,8 @@ impl SessionRegistrations {
         for token in self.changes.tokens_of(is_selected) {
             if let Some(change) = self.changes.find(token) {
                 change.is_repeated = true;
+                let (service, id) = (&change.data_info_id, &change.register_id);
+                actions.extend(change.ending.and_then(|it| it.explain(service, id)));
             }
             if let Some(message) = self.rebuild_message(token) {
                 actions.push(RegistrationAction::ToOwner(message));

@@ -14,6 +14,7 @@ use crate::model::publisher::Publisher;
 use crate::session::core_message::CountChange;
 
 use super::PendingResponse;
+use super::ending::ClaimEnding;
 
 /// A change that the owner has not confirmed.
 #[derive(Debug)]
@@ -34,6 +35,10 @@ pub(super) struct UnconfirmedChange {
     pub(super) is_retry: bool,
     /// The change was sent more than once, or may be part of a resync.
     pub(super) is_repeated: bool,
+    /// The change repeats a confirmed claim, to learn whether the owner still lists it.
+    pub(super) is_check: bool,
+    /// Why a claim was removed. A cut link loses that hint together with the removal.
+    pub(super) ending: Option<ClaimEnding>,
 }
 
 /// The content of a change.
@@ -102,6 +107,8 @@ impl UnconfirmedChanges {
             timeouts: 0,
             is_retry: false,
             is_repeated: false,
+            is_check: false,
+            ending: None,
         });
         self.sent.push(token);
     }

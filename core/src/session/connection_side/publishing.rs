@@ -1,0 +1,174 @@
+//! Turns the requests about publishers into messages for the home core of their service.
+
+use std::sync::Arc;
+
+use crate::history::Cause;
+use crate::limits;
+use crate::machine::Now;
+use crate::meta::RegistrationSide;
+use crate::model::boxes::Boxes;
+use crate::model::names::ConnectId;
+use crate::model::publisher::{Precedence, Publisher};
+use crate::session::context::SessionContext;
+use crate::session::core_message::{RequestOrigin, ServiceRefusal, ToHome};
+use crate::session::refusal::RefusalReason;
+use crate::session::request::RegistrationInfo;
+use crate::session::response::{ClientResponse, RegistrationKind};
+
+use super::index::ConnectionIndex;
+use super::{ConnectionSide, HomeMessage};
+
+impl ConnectionSide {
+    /// Handles a client's registration, or without `boxes` its unregistration.
+    #[inline]
+    pub(in crate::session) fn on_publisher(
+        &mut self,
+        now: Now,
+        context: &mut SessionContext,
+        index: ConnectionIndex,
+        origin: RequestOrigin,
+        info: RegistrationInfo,
+        boxes: Option<Boxes>,
+    ) -> Result<HomeMessage, ClientResponse> {
+        let Some(boxes) = boxes else {
+            return Ok(self.on_unpublish(context, index, origin, info));
+        };
+        context.stats.requests_publish += 1;
+        self.on_publish(now, context, index, origin, info, boxes)
+    }
+
+    /// Builds the publisher record for the home core. Returns the response instead if the request
+    /// ends here.
+    #[inline]
+    fn on_publish(
+        &mut self,
+        now: Now,
+        context: &mut SessionContext,
+        index: ConnectionIndex,
+        mut origin: RequestOrigin,
+        info: RegistrationInfo,
+        boxes: Boxes,
+    ) -> Result<HomeMessage, ClientResponse> {
+        let home = context.identity.home(&info.data_info_id);
+        let connection = self.connections.get_mut(index);
+        // Also for a blocked client: the application identifies it when it is enabled again.
+        connection.remember_app(&info.app);
+        connection.remember_zone(&info.zone);
+        if !context.is_allowed(RegistrationSide::Publisher, connection.peer.ip(), &info.app) {
+            return Err(ClientResponse::registered(
+                RegistrationKind::Publisher,
+                info.register_id,
+                info.version,
+                &mut context.stats,
+            ));
+        }
+        if boxes.bytes().len() > limits::PUBLISHER_BYTES_MAX {
+            let bytes_max = limits::PUBLISHER_BYTES_MAX;
+            let refusal = RefusalReason::PublisherTooLarge { bytes_max };
+            let refusal = ServiceRefusal::new(info.data_info_id, refusal);
+            let refused = self.describe(
+                origin.connect_id,
+                RegistrationKind::Publisher,
+                info.version,
+                refusal,
+            );
+            return Err(ClientResponse::refused(refused, &mut context.stats));
+        }
+        connection.remember_home(home);
+        origin.credit += u16::try_from(boxes.bytes().len() / limits::CREDIT_BYTES).unwrap_or(0);
+        let publisher = Arc::new(Publisher {
+            precedence: precedence(&info, connection.stamp),
+            register_id: info.register_id,
+            holder: context.holder(origin.connect_id),
+            zone: info.zone,
+            app: info.app,
+            address: connection.peer.into(),
+            registered_ms: now.wall_ms,
+            boxes,
+        });
+        let message = ToHome::Register {
+            origin,
+            data_info_id: info.data_info_id,
+            publisher,
+        };
+        Ok(self.charge(context, home, origin.credit, message))
+    }
+
+    /// Like [`Self::on_publish`]. The lease of a blocked or disabled client stays unlisted.
+    pub(in crate::session) fn on_lease_check(
+        &mut self,
+        now: Now,
+        context: &mut SessionContext,
+        index: ConnectionIndex,
+        origin: RequestOrigin,
+        info: RegistrationInfo,
+        boxes: Boxes,
+    ) -> Option<HomeMessage> {
+        if self.connections.get(index).is_disabled {
+            return None;
+        }
+        let mut check = self
+            .on_publish(now, context, index, origin, info, boxes)
+            .ok()?;
+        if let ToHome::Register {
+            origin,
+            data_info_id,
+            publisher,
+        } = check.message
+        {
+            check.message = ToHome::CheckLease(origin, data_info_id, publisher);
+        }
+        Some(check)
+    }
+
+    /// Records that an operator drops the publishers of a connection.
+    pub(in crate::session) fn disable(&mut self, connect_id: ConnectId) {
+        if let Some(index) = self.connections.find(connect_id) {
+            self.connections.get_mut(index).is_disabled = true;
+        }
+    }
+
+    fn on_unpublish(
+        &mut self,
+        context: &mut SessionContext,
+        index: ConnectionIndex,
+        origin: RequestOrigin,
+        info: RegistrationInfo,
+    ) -> HomeMessage {
+        context.stats.requests_unpublish += 1;
+        let home = context.identity.home(&info.data_info_id);
+        let message = ToHome::Unregister {
+            origin,
+            precedence: precedence(&info, self.connections.get(index).stamp),
+            data_info_id: info.data_info_id,
+            register_id: info.register_id,
+        };
+        self.charge(context, home, origin.credit, message)
+    }
+
+    pub(in crate::session) fn on_withdraw(
+        &mut self,
+        context: &mut SessionContext,
+        origin: RequestOrigin,
+        info: RegistrationInfo,
+        cause: Cause,
+    ) -> HomeMessage {
+        context.stats.requests_unpublish += 1;
+        let home = context.identity.home(&info.data_info_id);
+        let message = ToHome::Withdraw {
+            cause,
+            origin,
+            data_info_id: info.data_info_id,
+            register_id: info.register_id,
+        };
+        self.charge(context, home, origin.credit, message)
+    }
+}
+
+fn precedence(info: &RegistrationInfo, stamp: u64) -> Precedence {
+    Precedence {
+        version: info.version,
+        stamp,
+        timestamp: info.timestamp,
+    }
+}

@@ -1,0 +1,147 @@
+//! Handles the messages that add, check and remove the publishers of this node's clients.
+
+use std::sync::Arc;
+
+use crate::cluster::exchange::ToData;
+use crate::gateway::Revocation;
+use crate::model::clients::ClientSelector;
+use crate::model::names::{ConnectId, CoreId, DataInfoId, RegisterId};
+use crate::model::publisher::{Precedence, Publisher};
+use crate::session::core_message::{ClosedBy, RequestOrigin, ToSocket};
+
+use super::ServiceHandler;
+use super::registrations::PendingResponse;
+
+impl ServiceHandler<'_> {
+    pub(super) fn on_register(
+        &mut self,
+        origin: RequestOrigin,
+        mut data_info_id: DataInfoId,
+        mut publisher: Arc<Publisher>,
+    ) {
+        // The socket's core may not have learned of the current incarnation yet.
+        Publisher::set_incarnation(&mut publisher, self.context.identity.incarnation);
+        debug_assert!(
+            self.context
+                .is_local(self.context.identity.home(&data_info_id))
+        );
+        let pending = PendingResponse::new(
+            origin,
+            publisher.register_id.clone(),
+            publisher.precedence.version,
+        );
+        let (stats, actions) = (&mut self.context.stats, &mut self.side.registration_actions);
+        let registrations = &mut self.side.registrations;
+        match registrations.register(pending, &mut data_info_id, &publisher, stats, actions) {
+            Some(token) => self.send_to_owner(ToData::Put {
+                data_info_id,
+                publisher,
+                token,
+            }),
+            None => self.perform_registration_actions(),
+        }
+    }
+
+    pub(super) fn on_lease_check(
+        &mut self,
+        origin: RequestOrigin,
+        service: DataInfoId,
+        lease: Arc<Publisher>,
+    ) {
+        let side = &mut *self.side;
+        // The owner of a degraded slot cannot answer.
+        if !side.degraded.slots.contains(&service)
+            && !side
+                .registrations
+                .check_lease(&service, &lease, &mut side.registration_actions)
+        {
+            return self.on_register(origin, service, lease);
+        }
+        side.credit_owed[origin.connect_id.core.index()] += u32::from(origin.credit);
+        self.perform_registration_actions();
+    }
+
+    pub(super) fn on_unregister(
+        &mut self,
+        origin: RequestOrigin,
+        data_info_id: DataInfoId,
+        register_id: RegisterId,
+        precedence: Precedence,
+    ) {
+        debug_assert!(
+            self.context
+                .is_local(self.context.identity.home(&data_info_id))
+        );
+        let pending = PendingResponse::new(origin, register_id.clone(), precedence.version);
+        let holder = self.context.holder(origin.connect_id);
+        let registrations = &mut self.side.registrations;
+        let actions = &mut self.side.registration_actions;
+        let overridden = self.side.overrides.of(&data_info_id).map(|_| {
+            let publisher = registrations.find(&data_info_id, &register_id).cloned();
+            (data_info_id.clone(), register_id.clone(), publisher)
+        });
+        registrations.unregister(
+            pending,
+            data_info_id,
+            register_id,
+            holder,
+            precedence,
+            actions,
+        );
+        if let Some((service, id, publisher)) = overridden
+            && registrations.find(&service, &id).is_none()
+        {
+            let overrides = &mut self.side.overrides;
+            overrides.on_deregistered(&service, &id, publisher.as_deref());
+        }
+        self.perform_registration_actions();
+    }
+
+    #[inline]
+    pub(super) fn on_closed(&mut self, connect_id: ConnectId, closed_by: ClosedBy) {
+        let side = &mut *self.side;
+        let (registrations, actions) = (&mut side.registrations, &mut side.registration_actions);
+        side.degraded
+            .on_closed(connect_id, closed_by, registrations);
+        registrations.on_closed(self.now.monotonic, connect_id, closed_by, actions);
+        self.perform_registration_actions();
+    }
+
+    pub(super) fn on_revoke(&mut self, core: CoreId, revocation: &Revocation) {
+        let actions = &mut self.side.registration_actions;
+        let messages = self.side.registrations.revoke(core, revocation, actions);
+        self.perform_registration_actions();
+        for message in messages {
+            self.send_to_socket(core, message);
+        }
+    }
+
+    /// Ends the overrides of a registration, unless another connection has taken it over.
+    pub(super) fn on_deregistering(
+        &mut self,
+        connect_id: ConnectId,
+        service: &DataInfoId,
+        id: &RegisterId,
+    ) {
+        let publisher = self.side.registrations.find(service, id).map(Arc::as_ref);
+        if publisher.is_none_or(|it| it.holder.connect_id == connect_id) {
+            self.side.overrides.on_deregistered(service, id, publisher);
+        }
+    }
+
+    pub(super) fn on_drop_publishers(&mut self, connect_id: ConnectId, clients: &ClientSelector) {
+        let actions = &mut self.side.registration_actions;
+        let publishers = self
+            .side
+            .registrations
+            .drop_publishers(connect_id, clients, actions);
+        self.perform_registration_actions();
+        self.send_to_socket(
+            connect_id.core,
+            ToSocket::PublishersDropped {
+                connect_id,
+                publishers,
+            },
+        );
+    }
+}

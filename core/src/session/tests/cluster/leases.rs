@@ -1,0 +1,48 @@
+//! The claims of leases, which move between session nodes.
+
+use super::*;
+use crate::cluster::exchange::Denial;
+use crate::history::Cause;
+use crate::model::publisher::Precedence;
+
+#[test]
+fn a_lease_that_its_owner_hides_is_sent_again_above_the_tombstone_and_counted() {
+    let mut fixture = ClusterFixture::publishing();
+    fixture.confirm();
+    let (first_token, claim) = fixture.put();
+    let tombstone = claim.precedence.lowest_superseding();
+
+    let info = registration_info("s", ID, 1, &claim.zone);
+    fixture.request(ClientRequest::CheckLease(info, claim.boxes.clone()));
+    let (token, repeated) = fixture.put();
+    assert!(token != first_token && repeated == claim);
+    let refused = Some(Denial::Removed(tombstone));
+    fixture.reply(ToSession::Done { token, refused });
+
+    assert!(!tombstone.supersedes_late(fixture.put().1.precedence));
+    assert_eq!(fixture.session.refresh_stats().leases_republished, 1);
+}
+
+#[test]
+fn only_a_deregistration_hides_the_older_claim_of_another_node() {
+    for cause in [Cause::Moved, Cause::HeartbeatTimeout, Cause::Deregistered] {
+        let mut fixture = ClusterFixture::publishing();
+        let (_, claim) = fixture.put();
+        let older = Precedence {
+            version: claim.precedence.version,
+            timestamp: claim.precedence.timestamp - 1,
+            stamp: claim.precedence.stamp - 1,
+        };
+
+        let info = registration_info("s", ID, 1, &claim.zone);
+        fixture.request(ClientRequest::Withdraw(info, cause));
+
+        let hides = fixture.sent.iter().find_map(|(_, sent)| match sent {
+            PeerPayload::ToData(ToData::Remove { removal, .. }) => {
+                Some(removal.precedence.supersedes_late(older))
+            }
+            _ => None,
+        });
+        assert_eq!(hides, Some(cause == Cause::Deregistered), "{cause:?}");
+    }
+}
