@@ -24,6 +24,7 @@ use crate::machine::{Instant, Now};
 use crate::meta::RegistrationSide;
 use crate::meta::address_lists::AddressList;
 use crate::meta::centers::Center;
+use crate::model::boxes::Boxes;
 use crate::model::clients::ClientSelector;
 use crate::model::memory;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId};
@@ -38,6 +39,7 @@ use super::event::Effect;
 use super::identity::SessionIdentity;
 use super::options::SessionOptions;
 use super::refusal::{RefusalReason, RefusedRegistration};
+use super::request::RegistrationInfo;
 use super::response::{ClientResponse, RegistrationKind};
 use connections::{ClientConnection, ConnectionTable};
 use credits::Credits;
@@ -151,6 +153,24 @@ impl ConnectionSide {
         let index = self.connections.find(origin.connect_id)?;
         self.connections.get_mut(index).framing = Some(origin.reply_to);
         Some(index)
+    }
+
+    /// Handles a client's registration, or without `boxes` its unregistration.
+    #[inline]
+    pub(super) fn on_publisher(
+        &mut self,
+        now: Now,
+        context: &mut SessionContext,
+        index: ConnectionIndex,
+        origin: RequestOrigin,
+        info: RegistrationInfo,
+        boxes: Option<Boxes>,
+    ) -> Result<HomeMessage, ClientResponse> {
+        let Some(boxes) = boxes else {
+            return Ok(self.on_unpublish(context, index, origin, info));
+        };
+        context.stats.requests_publish += 1;
+        self.on_publish(now, context, index, origin, info, boxes)
     }
 
     /// Redirects the subscription of a blocked client to the empty list.

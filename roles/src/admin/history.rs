@@ -126,9 +126,8 @@ pub(super) async fn search(
     }
     let pages = results.by_node.into_iter().map(|(_, page)| page);
     let mut page = HistoryPage::merge(pages.collect(), limit);
-    // An address is a client's text, and earlier releases stored details unredacted.
+    // The files may hold details that were stored unredacted.
     for entry in &mut page.entries {
-        entry.address = redact(&entry.address);
         entry.detail = entry.detail.as_deref().map(redact);
     }
     Ok(ClusterHistory {

@@ -17,6 +17,19 @@ use scan::Unescaped;
 /// What stands in for a credential.
 const MASK: &str = "***";
 
+/// The parameters that select what a URL is about. A name may look like a secret, and a redirect
+/// that masked it would lead to something else.
+const SELECTORS: [&str; 8] = [
+    "serviceName",
+    "groupName",
+    "namespaceId",
+    "dataId",
+    "dataInfoId",
+    "group",
+    "namespace",
+    "id",
+];
+
 /// The admin token and the cluster secret, unescaped. They can have any shape.
 static CONFIGURED: RwLock<Vec<Zeroizing<Vec<u8>>>> = RwLock::new(Vec::new());
 
@@ -75,7 +88,11 @@ pub(crate) fn redact_url(url: &str) -> String {
         let name = pair.split('=').next().unwrap_or_default();
         !is_credential(name) && !name.eq_ignore_ascii_case("username")
     });
-    let query = kept.map(redact_echo).collect::<Vec<_>>().join("&");
+    let redacted = kept.map(|pair| match pair.split_once('=') {
+        Some((name, _)) if SELECTORS.contains(&name) => pair.to_owned(),
+        _ => redact_echo(pair),
+    });
+    let query = redacted.collect::<Vec<_>>().join("&");
     let separator = if query.is_empty() { "" } else { "?" };
     format!("{}{separator}{query}", redact_echo(path))
 }

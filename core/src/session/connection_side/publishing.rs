@@ -19,28 +19,10 @@ use super::index::ConnectionIndex;
 use super::{ConnectionSide, HomeMessage};
 
 impl ConnectionSide {
-    /// Handles a client's registration, or without `boxes` its unregistration.
-    #[inline]
-    pub(in crate::session) fn on_publisher(
-        &mut self,
-        now: Now,
-        context: &mut SessionContext,
-        index: ConnectionIndex,
-        origin: RequestOrigin,
-        info: RegistrationInfo,
-        boxes: Option<Boxes>,
-    ) -> Result<HomeMessage, ClientResponse> {
-        let Some(boxes) = boxes else {
-            return Ok(self.on_unpublish(context, index, origin, info));
-        };
-        context.stats.requests_publish += 1;
-        self.on_publish(now, context, index, origin, info, boxes)
-    }
-
     /// Builds the publisher record for the home core. Returns the response instead if the request
     /// ends here.
     #[inline]
-    fn on_publish(
+    pub(super) fn on_publish(
         &mut self,
         now: Now,
         context: &mut SessionContext,
@@ -128,7 +110,7 @@ impl ConnectionSide {
         }
     }
 
-    fn on_unpublish(
+    pub(super) fn on_unpublish(
         &mut self,
         context: &mut SessionContext,
         index: ConnectionIndex,

@@ -12,7 +12,6 @@ use crate::admin::api::instances as api;
 use crate::admin::endpoint::console_path::{INSTANCE, LIFT, OFFLINE};
 use crate::admin::overrides::instances_of;
 use crate::admin::reply::ApiError;
-use crate::config::redaction::redact_value;
 
 /// The number of metadata entries in a row of the table.
 const METADATA_ENTRIES_MAX: usize = 8;
@@ -110,7 +109,7 @@ fn row(context: &PageContext<'_>, service: &DataInfoId, it: &EffectiveInstance) 
         td { (state_badges(it)) }
         td.number data-before="weight" { (it.instance.weight) }
         td.metadata {
-            @for (key, value) in metadata.iter().take(METADATA_ENTRIES_MAX) { span.pair { (shortened(key)) "=" (shortened(&redact_value(key, value))) } " " }
+            @for (key, value) in metadata.iter().take(METADATA_ENTRIES_MAX) { span.pair { (shortened(key)) "=" (shortened(value)) } " " }
             @if metadata.len() > METADATA_ENTRIES_MAX { span.soft { "and " (metadata.len() - METADATA_ENTRIES_MAX) " more" } }
         }
         @if context.user.may_operate { td.actions {
@@ -200,7 +199,7 @@ fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Markup {
             thead { tr { th scope="col" { "Key" } th scope="col" { "Value" } th scope="col" { span.unseen { "Actions" } } } }
             tbody { @for (key, value) in metadata.iter().take(limits::CONSOLE_REGISTRATIONS_MAX) { tr {
                 th scope="row" { (shortened(key)) }
-                td.metadata { (shortened(&redact_value(key, value))) }
+                td.metadata { (shortened(value)) }
                 td.actions { (target.button("Remove", "remove", key)) }
             } } }
         } } }

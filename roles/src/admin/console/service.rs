@@ -11,7 +11,6 @@ use crate::admin::peer_query::Survey;
 use crate::admin::reply::ApiError;
 use crate::admin::survey::service::{Registrant, ServiceDetail, local_service};
 use crate::admin::survey::survey_cluster;
-use crate::config::redaction::redact;
 
 /// `/console/service?id=`.
 pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
@@ -74,7 +73,7 @@ const PUBLISHERS: RegistrantTable = RegistrantTable {
     columns: ["Published data", "Application"],
     cells: |registrant| {
         let strings = html! {
-            @for text in &registrant.says { code { (redact(text)) } }
+            @for text in &registrant.says { code { (text) } }
             @if registrant.unsaid > 0 { span.soft { "and " (registrant.unsaid) " more" } }
         };
         [

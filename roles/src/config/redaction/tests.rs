@@ -82,6 +82,8 @@ fn a_url_keeps_only_its_other_parameters() {
 
     assert_eq!(redact_url(url), "/a?id=a%23b+c&to=%3Ftoken%3D***");
     assert_eq!(redact_url("/a?password=x"), "/a");
+    let service = "/a?serviceName=CN-HZ-PROD-order-service-gateway-canary-v20&group=Basic%20Data";
+    assert_eq!(redact_url(service), service);
 }
 
 #[test]
