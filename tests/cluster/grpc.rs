@@ -246,6 +246,44 @@ fn a_client_that_reads_nothing_holds_one_list_however_often_it_queries() {
 }
 
 #[test]
+fn unread_pushes_do_not_hold_up_lookups() {
+    let node = Rollcall::with(options());
+    let mut provider = NacosGrpcClient::connect(node.nacos_grpc());
+    let metadata = json!({"text": "x".repeat(limits::SEND_QUEUE_BYTES_MAX)});
+    provider.register(
+        "long",
+        &json!({"ip": "10.0.0.1", "port": 80, "metadata": metadata}),
+    );
+    provider.subscribe("long");
+    while provider.next_push().expect("a push")["hosts"] == json!([]) {}
+    let mut client = FrameClient::connect(node.nacos_grpc(), ZERO_WINDOW);
+    let window = (1_u32 << 30).to_be_bytes();
+    client.send(WINDOW_UPDATE, 0, 0, &window);
+
+    for service in ["long", "short", "short", "long"] {
+        for kind in ["SubscribeServiceRequest", "ServiceQueryRequest"] {
+            let call = client.start_call(kind, &json!({"serviceName": service, "subscribe": true}));
+            client.send(WINDOW_UPDATE, 0, call, &window);
+
+            let response = client
+                .until(|it| it.stream == call && it.kind == DATA)
+                .payload;
+            let response = String::from_utf8_lossy(&response);
+            assert!(
+                response.contains("\"resultCode\":200"),
+                "{kind} of {service}: {response:.300}"
+            );
+            client.end_of(call);
+        }
+    }
+
+    client.send(WINDOW_UPDATE, 0, frames::STREAM, &window);
+    client.until(|it| {
+        it.stream == frames::STREAM && String::from_utf8_lossy(&it.payload).contains("short")
+    });
+}
+
+#[test]
 fn grpc_connections_on_both_ports_share_the_connection_limit_of_bolt() {
     let node = Rollcall::with(options().set("session.connections_max", 3));
     let mut bolt = node.client();

@@ -56,7 +56,10 @@ impl<S: GrpcService> GrpcClient<S> {
         let has_written = http2.write(now, &mut out);
         self.queue
             .update_blocked(self.http2.has_output(), has_written);
-        if self.queue.on_written(self.http2.queued_bytes()) {
+        if self.queue.on_written(
+            self.http2.queued_bytes(),
+            self.http2.queued_response_bytes(),
+        ) {
             self.service.on_writable(&self.connection);
         }
         match self.queue.closed_by() {

@@ -54,9 +54,10 @@ pub struct GrpcSendQueue {
     flush_list: Option<(Rc<FlushList>, ConnectId)>,
     is_scheduled: Cell<bool>,
     waiting: RefCell<Vec<PendingGrpcMessage>>,
-    /// The bytes of the messages that have not been written in full.
-    pending_bytes: Cell<usize>,
-    was_full: Cell<bool>,
+    /// All messages that have not been written in full.
+    unwritten: Backlog,
+    /// The responses among them.
+    responses: Backlog,
     /// Since when the client has read nothing.
     blocked_since: Cell<Option<Instant>>,
     closed_by: Cell<Option<SocketEndedBy>>,
@@ -73,9 +74,13 @@ impl GrpcSendQueue {
 
     /// Whether another list may be queued, as a push or as a response. If not, the service is notified when there is room.
     pub fn has_room(&self) -> bool {
-        let has_room = self.pending_bytes.get() < limits::SEND_QUEUE_BYTES_MAX;
-        self.was_full.set(self.was_full.get() || !has_room);
-        has_room
+        self.unwritten.has_room()
+    }
+
+    /// Like [`Self::has_room`], but pushes do not count. Each call has its own flow control window,
+    /// so a client that is behind with its pushes still reads responses.
+    pub fn has_room_for_response(&self) -> bool {
+        self.responses.has_room()
     }
 
     /// Queues a stream message. If it has a `number`, the service is notified when it has been
@@ -86,6 +91,7 @@ impl GrpcSendQueue {
 
     /// Queues the response to a call.
     pub(super) fn respond(&self, call: u32, message: GrpcMessage) {
+        self.responses.bytes.update(|bytes| bytes + message.len());
         self.enqueue(PendingGrpcMessage::Response(call, message));
     }
 
@@ -93,7 +99,7 @@ impl GrpcSendQueue {
         if self.closed_by.get().is_none() {
             let (PendingGrpcMessage::Stream(content, _) | PendingGrpcMessage::Response(_, content)) =
                 &message;
-            self.pending_bytes.update(|bytes| bytes + content.len());
+            self.unwritten.bytes.update(|bytes| bytes + content.len());
             // Bounded by the senders, which check for room first, and by the limit on calls.
             self.waiting.borrow_mut().push(message);
             self.schedule_flush();
@@ -177,8 +183,28 @@ impl GrpcSendQueue {
 
     /// Records how much of what was taken is still unwritten. Returns true if a sender was waiting
     /// for the room.
-    pub(super) fn on_written(&self, pending_bytes: usize) -> bool {
-        self.pending_bytes.set(pending_bytes);
-        pending_bytes < limits::SEND_QUEUE_BYTES_MAX && self.was_full.replace(false)
+    pub(super) fn on_written(&self, unwritten_bytes: usize, response_bytes: usize) -> bool {
+        self.unwritten.set(unwritten_bytes) | self.responses.set(response_bytes)
+    }
+}
+
+/// Unwritten bytes, and whether a sender waits for them to fall below the limit.
+#[derive(Debug, Default)]
+struct Backlog {
+    bytes: Cell<usize>,
+    was_full: Cell<bool>,
+}
+
+impl Backlog {
+    fn has_room(&self) -> bool {
+        let has_room = self.bytes.get() < limits::SEND_QUEUE_BYTES_MAX;
+        self.was_full.set(self.was_full.get() || !has_room);
+        has_room
+    }
+
+    /// Returns true if a sender was waiting for the room.
+    fn set(&self, bytes: usize) -> bool {
+        self.bytes.set(bytes);
+        bytes < limits::SEND_QUEUE_BYTES_MAX && self.was_full.replace(false)
     }
 }

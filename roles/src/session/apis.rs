@@ -183,8 +183,7 @@ impl ClientApis {
             } => connection.on_response(reply_to.request_id, response),
             ClientEffect::Push { request_id, .. } => {
                 if let Some(push) = self.gateway.take_push(&connection, request_id, session) {
-                    self.nacos
-                        .push(&connection, request_id, push, session.settings());
+                    self.nacos.push(&connection, request_id, push, session);
                 }
             }
             ClientEffect::Resume(_) => self.gateway.schedule(connection),

@@ -281,7 +281,7 @@ impl Gateway {
         number: u32,
         session: &mut Session,
     ) -> Option<PushContent> {
-        if !connection.outbox.has_room() {
+        if !connection.outbox.has_room_for_response() {
             session.on_blocked(connection.id, number);
             return None;
         }

@@ -45,6 +45,7 @@ use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMess
 use rollcall_core::protocol::nacos::{GrpcMessage, NacosService, datagram, response, service_info};
 use rollcall_core::query::ClientInfo;
 use rollcall_core::query::topic::Projection;
+use rollcall_core::session::Session;
 use rollcall_core::session::pushes::PushContent;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
@@ -205,19 +206,22 @@ impl Nacos {
         connection: &Rc<GatewayConnection>,
         number: u32,
         push: PushContent,
-        meta: &MetaState,
+        session: &mut Session,
     ) {
         let service = match push.key.projection {
             Projection::Instances(_) => push.body.clone(),
             // A client that may not subscribe receives an empty list in the Nacos format.
             _ => {
-                let time = time_scale::current(meta).ref_time(push.version);
+                let time = time_scale::current(session.settings()).ref_time(push.version);
                 service_info::encode_empty(&push.key.data_info_id, time).into()
             }
         };
         // An empty body stands for a list that is too large to send.
         if !connection.deliver_list(Clock::monotonic(), &push, &service) || service.is_empty() {
             return self.gateway.acknowledge(connection, number);
+        }
+        if !connection.outbox.has_room() {
+            return session.on_blocked(connection.id, number);
         }
         let Some(datagrams) = connection.datagrams.borrow().clone() else {
             let message = response::notify(number, service);

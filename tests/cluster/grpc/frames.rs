@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 
 pub(super) const UNARY: &str = "/Request/request";
 /// The id of the bidirectional stream.
-const STREAM: u32 = 1;
+pub(super) const STREAM: u32 = 1;
 
 /// A frame from the server.
 #[derive(Debug)]

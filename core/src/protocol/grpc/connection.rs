@@ -231,6 +231,11 @@ impl GrpcConnection {
         self.streams.sender.queued_bytes()
     }
 
+    /// The part of [`Self::queued_bytes`] that answers calls.
+    pub fn queued_response_bytes(&self) -> usize {
+        self.streams.sender.queued_response_bytes()
+    }
+
     /// Whether there is output to write, including headers that a client waits for.
     pub fn has_output(&self) -> bool {
         self.streams.sender.queued_messages() > 0 || self.streams.call_awaiting_headers().is_some()

@@ -99,6 +99,14 @@ impl Sender {
         self.queued_bytes
     }
 
+    pub(super) fn queued_response_bytes(&self) -> usize {
+        let responses = self
+            .queue
+            .iter()
+            .filter(|it| !matches!(it.purpose, Purpose::Push(_)));
+        responses.map(QueuedMessage::content_bytes).sum()
+    }
+
     /// Whether the queue is at the size at which a Bolt connection is closed. As there, the longest
     /// list does not count, and a shared list counts once.
     pub(super) fn is_overfull(&self) -> bool {

@@ -408,10 +408,13 @@ impl PushScheduler {
         let Some(version) = topic.version else {
             return VisitOutcome::Done;
         };
-        if connection.is_blocked || group.retry_at > now {
-            return VisitOutcome::Done;
-        }
-        let Some(is_change) = group.due_push(version) else {
+        let due = if connection.is_blocked {
+            // The gateway answers a call with the first list, which must not wait for unread pushes.
+            (connection.connect_id.is_gateway() && group.has_new_subscriber()).then_some(false)
+        } else {
+            group.due_push(version)
+        };
+        let Some(is_change) = due.filter(|_| group.retry_at <= now) else {
             return VisitOutcome::Done;
         };
         if self.is_stopped && !is_exempt(&self.exempt, connection.peer.ip()) {
@@ -462,6 +465,10 @@ impl PushScheduler {
             .in_flight
             .insert(target, unacknowledged, &mut group.pushes);
         group.begin_push(request_id, is_change);
+        if connection.is_blocked {
+            // This push will probably be cancelled, so the others would never get their turn.
+            group.add_new_subscribers_to(request_id);
+        }
         self.topics[group.topic.position()].in_flight += 1;
         stats.pushes_retried += u64::from(group.failures > 0);
         stats.pushes_sent += 1;
@@ -469,7 +476,7 @@ impl PushScheduler {
             connect_id: connection.connect_id,
             request_id,
         });
-        if !is_change && group.due_push(version).is_some() {
+        if !is_change && !connection.is_blocked && group.due_push(version).is_some() {
             self.enqueue(index);
         }
     }

@@ -79,8 +79,25 @@ impl SubscriberGroup {
         if !self.change_in_flight && self.subscribers.iter().any(is_behind) {
             return Some(true);
         }
-        let is_fresh = |subscriber: &SubscriberState| subscriber.needs_first_push();
-        self.subscribers.iter().any(is_fresh).then_some(false)
+        self.has_new_subscriber().then_some(false)
+    }
+
+    /// Whether a subscriber needs its first push.
+    pub(super) fn has_new_subscriber(&self) -> bool {
+        self.subscribers
+            .iter()
+            .any(SubscriberState::needs_first_push)
+    }
+
+    /// Assigns a push to all subscribers that need their first one.
+    pub(super) fn add_new_subscribers_to(&mut self, request_id: u32) {
+        for subscriber in self
+            .subscribers
+            .iter_mut()
+            .filter(|it| it.needs_first_push())
+        {
+            subscriber.push_in_flight = Some(request_id);
+        }
     }
 
     /// Assigns a push to all subscribers if it is a change push, or else to one new subscriber.

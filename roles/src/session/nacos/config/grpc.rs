@@ -132,7 +132,7 @@ impl Nacos {
     ) -> Result<GrpcMessage, Refusal> {
         let grant = self.gateway.config_grant(caller);
         let until = Clock::monotonic() + limits::CONFIG_QUERY_WAIT;
-        while !connection.outbox.has_room() {
+        while !connection.outbox.has_room_for_response() {
             if Clock::monotonic() >= until || connection.outbox.is_closed() {
                 let message = "the client has not read its earlier responses; retry";
                 return Err(Refusal::new(RefusalKind::Busy, message));
