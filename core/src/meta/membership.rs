@@ -456,7 +456,10 @@ impl Machine for Membership {
             .update(turn, self.lifecycle.phase(), self.lifecycle.is_in_sync());
         self.health.check(turn, self.slots.is_installed());
         let has_scale = self.time_scale.advance(turn);
-        let may_join = self.import.advance(turn) && self.reporter.may_join(turn) && has_scale;
+        let may_join = self.import.advance(turn)
+            && self.reporter.may_join(turn)
+            && has_scale
+            && self.slots.may_join(turn);
         self.lifecycle.advance(turn, &self.health, may_join);
         self.evacuation
             .advance(turn, &self.health, &self.reporter, self.lifecycle.phase());

@@ -151,8 +151,8 @@ impl Lifecycle {
         // The second entry changes nothing, but a majority that stores it knows that the first is
         // committed. Without this node, there may be no leader to announce that.
         if self.departures_committed < 2 {
-            // A join that is in flight could commit after the departure.
-            if turn.proposals.is_idle(Purpose::Join) {
+            // A join or a report that is in flight could commit after the departure.
+            if turn.proposals.is_idle(Purpose::Join) && turn.proposals.is_idle(Purpose::Report) {
                 let (id, incarnation) = (turn.me.id, turn.me.incarnation);
                 let departure = ClusterCommand::NodeLeft { id, incarnation };
                 turn.proposals.start(Purpose::Leave, [departure]);

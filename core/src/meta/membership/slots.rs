@@ -29,6 +29,8 @@ pub(super) struct SlotDriver {
     rollout: RolloutGate,
     /// The version of the last table that was sent to the cores.
     installed: Option<TableVersion>,
+    /// Since when this node lets the last data node of a stopped cluster join first.
+    yields_since: Option<SteadyTime>,
 }
 
 impl SlotDriver {
@@ -75,7 +77,11 @@ impl SlotDriver {
             self.installed = Some(table.version());
             turn.out.push(Action::InstallTable(Arc::new(table.clone())));
         }
-        if turn.proposals.is_idle(Purpose::Report) {
+        if phase >= Phase::Leaving {
+            // After the departure of the last data node, its report would erase the record of who
+            // has the slot's data.
+            turn.proposals.cancel(Purpose::Report);
+        } else if turn.proposals.is_idle(Purpose::Report) {
             propose(turn, Purpose::Report, self.reports.due(turn.now));
         }
         if must_announce_stop(turn.state(), turn.me.id, phase) {
@@ -86,6 +92,29 @@ impl SlotDriver {
             };
             propose(turn, Purpose::AnnounceStop, vec![change]);
         }
+    }
+
+    /// Whether this node may join a cluster that has no data node, and so take all its slots. If the
+    /// table names no previous replica of a slot, only the last owner is known to have its data.
+    pub(super) fn may_join(&mut self, turn: &Turn<'_>) -> bool {
+        let table = turn.state().slots().filter(|table| {
+            turn.me.roles.data
+                && turn.has_leader()
+                && !table.nodes().iter().any(|node| node.roles.data)
+                && table.rows().any(|(_, row)| row.owner != turn.me.id)
+        });
+        let Some(table) = table else {
+            self.yields_since = None;
+            return true;
+        };
+        let mut rows = table.rows();
+        let timeout = if rows.any(|(_, row)| row.is_complete && row.previous_replicas.is_empty()) {
+            limits::PREVIOUS_REPLICA_TIMEOUT
+        } else {
+            // The last entries of the log may still be on their way.
+            limits::LEASE_RENEW_INTERVAL
+        };
+        turn.time.since(*self.yields_since.get_or_insert(turn.time)) >= timeout
     }
 
     /// Proposes the next changes. Only the leader does.

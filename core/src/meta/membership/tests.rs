@@ -2,6 +2,7 @@
 
 mod absent;
 mod cluster;
+mod last_owner;
 mod rollout;
 
 use super::*;
