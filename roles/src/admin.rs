@@ -9,7 +9,6 @@
 
 pub(crate) mod api;
 pub(crate) mod auth;
-pub(crate) mod browser;
 pub(crate) mod catalog;
 pub(crate) mod configs;
 pub(crate) mod console;
@@ -20,9 +19,7 @@ pub(crate) mod history;
 pub mod metrics;
 mod node;
 pub(crate) mod overrides;
-pub(crate) mod params;
 mod peer_query;
-pub(crate) mod reply;
 mod routes;
 mod server;
 mod survey;
@@ -32,7 +29,7 @@ pub(crate) mod fake;
 #[cfg(test)]
 mod tests;
 
-pub use auth::access::AccessPolicy;
+pub use crate::http::access::AccessPolicy;
 pub use node::{
     AdminNode, AdvertisedBolt, ClusterFacts, ConfigFacts, DiscoveryPreference, LargeResponsePermit,
     NodeEntry, NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome, QueryError,
@@ -44,7 +41,6 @@ pub use server::AdminServer;
 pub(crate) use api::busiest::{BusiestServices, BusyService};
 pub(crate) use api::centers::configure as configure_center;
 pub(crate) use api::health::readiness;
-pub(crate) use api::instances::{instances_response, parse_override_change};
 pub(crate) use api::nacos::moves::redirects;
 pub(crate) use api::services::{names as service_names, resolve as services_named};
 pub(crate) use auth::audit::audit_change;

@@ -20,6 +20,7 @@ pub mod session;
 
 pub mod admin;
 mod data;
+mod http;
 pub mod meta;
 pub mod runtime;
 

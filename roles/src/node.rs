@@ -38,11 +38,13 @@ use rollcall_io::signal;
 use rollcall_io::tls::{LinkTls, PortTls, TlsClientFiles};
 
 use crate::admin::console;
-use crate::admin::{self, AccessPolicy, AdminServer, Role};
+use crate::admin::{self, AdminServer, Role};
 use crate::config::{Config, Cores, JournalMode};
 use crate::data::clock;
 use crate::data::history::HistoryStore;
 use crate::data::recovery::{Journals, RecoveryError};
+use crate::http::access::AccessPolicy;
+use crate::http::is_v1_path;
 use crate::meta::store::SettingsStore;
 use crate::runtime::exit::Exit;
 use crate::runtime::host;
@@ -55,7 +57,6 @@ use crate::session::bolt::ClientHandler;
 use crate::session::bolt::cancel::CancelPolicy;
 use crate::session::connections::ConnectionLog;
 use crate::session::dns;
-use crate::session::http::is_v1_path;
 use admin_settings::AdminSettings;
 use control::Control;
 use core_client::CoreClient;
@@ -376,6 +377,7 @@ impl CorePlan {
                 check_names: config.nacos.check_names,
                 probe_networks: config.nacos.probe_networks.0.clone(),
                 admin_port: ports.admin_port(),
+                is_admin_path: admin::is_nacos_admin_path,
                 access: AccessPolicy::from_config(config).with_root(persisted.root),
             },
             setup: EngineSetup {

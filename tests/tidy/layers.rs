@@ -16,7 +16,7 @@ const ORDER: [(&str, &[&str]); 3] = [
     (
         "roles/src",
         &[
-            "cli", "node", "session", "admin", "data", "meta", "runtime", "config",
+            "cli", "node", "session", "admin", "http", "data", "meta", "runtime", "config",
         ],
     ),
     (

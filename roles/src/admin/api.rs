@@ -40,8 +40,8 @@ use rollcall_io::http::HttpRequest;
 
 use crate::admin::auth::access::permission_denied;
 use crate::admin::auth::config_rights::ConfigRights;
-use crate::admin::params::Params;
-use crate::admin::reply::ApiError;
+use crate::http::params::Params;
+use crate::http::reply::ApiError;
 use discovery::DiscoveryWarnings;
 
 /// An admitted request, as a handler receives it.

@@ -16,8 +16,9 @@ use rollcall_core::meta::config::{
 
 use super::auth::config_rights::ConfigRights;
 use super::node::AdminNode;
-use super::params::Params;
-use super::reply::{self, ApiError};
+use crate::admin::node::split_refusal;
+use crate::http::params::Params;
+use crate::http::reply::{self, ApiError};
 use record::ConfigRecord;
 
 /// How the error for an entry that does not exist begins.
@@ -113,7 +114,7 @@ async fn propose(
     command: ConfigCommand,
     conflict: &str,
 ) -> Result<usize, ApiError> {
-    let why = match reply::split_refusal(node.propose(MetaCommand::Config(command)).await)? {
+    let why = match split_refusal(node.propose(MetaCommand::Config(command)).await)? {
         Ok(outcome) => return Ok(outcome.applied.changed_configs()),
         Err(MetaRefusal::Config(ConfigRefusal::Conflict)) => conflict.to_owned(),
         Err(refusal) => refusal.to_string(),

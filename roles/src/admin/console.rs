@@ -35,9 +35,9 @@ use rollcall_io::http::{HttpResponse, RequestHead};
 use crate::admin::auth::config_rights::ConfigRights;
 use crate::admin::endpoint::{ConsoleAsset, ConsolePage, console_path};
 use crate::admin::node::AdminNode;
-use crate::admin::params::Params;
-use crate::admin::reply::{ApiError, typed};
 use crate::config::redaction::{redact_echo, redact_url};
+use crate::http::params::Params;
+use crate::http::reply::{ApiError, typed};
 
 pub(crate) use actions::result_page;
 pub(crate) use address::url;

@@ -16,8 +16,8 @@ use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use serde::Serialize;
 
 use super::node::{AdminNode, ClusterFacts, QueryError};
-use super::reply::{ApiError, JSON, typed_body};
 use crate::config::SofaFormat;
+use crate::http::reply::{ApiError, JSON, typed_body};
 
 /// The counts summed over all cores.
 pub(crate) async fn counts(node: &dyn AdminNode) -> Result<CoreCounts, QueryError> {

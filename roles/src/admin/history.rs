@@ -4,7 +4,6 @@
 
 mod notes;
 pub(super) mod subscribers;
-mod time;
 
 use std::net::SocketAddr;
 
@@ -17,14 +16,15 @@ use serde::de::DeserializeOwned;
 
 use super::gather;
 use super::node::{AdminNode, Roles};
-use super::params::Params;
 use super::peer_query::{AdminPeerQuery, HistoryQuery};
-use super::reply::{self, ApiError};
 use super::survey::SurveyResults;
 use crate::config::redaction::redact;
+use crate::http::history::parse_filter;
+use crate::http::params::Params;
+use crate::http::reply::{self, ApiError};
+use crate::http::time::utc;
 
 pub(super) use notes::{OverrideNote, attributed};
-pub(crate) use time::{parse_time, utc};
 
 /// The merged history of all nodes that answered.
 #[derive(Debug)]
@@ -60,34 +60,6 @@ struct EntryJson<'a> {
     cause: &'static str,
     by: Option<&'a str>,
     detail: Option<&'a str>,
-}
-
-/// Parses `service`, `group`, `instanceId`, `address`, `app`, `since`, `until` and `limit`.
-pub(crate) fn parse_filter(params: &Params, now_ms: u64) -> Result<HistoryFilter, ApiError> {
-    let invalid = |name, why| ApiError::Parameter { name, why };
-    let text = |name| params.raw(name).filter(|it| !it.is_empty());
-    let time = |name| {
-        let parsed = params.value(name).map(|it| parse_time(it, now_ms));
-        parsed
-            .transpose()
-            .map_err(|why| invalid(name, why.to_owned()))
-    };
-    let address = params.value("address").map(str::parse).transpose();
-    let most = limits::HISTORY_ROWS_MAX;
-    let limit = params
-        .value("limit")
-        .map_or(Ok(limits::HISTORY_ROWS_DEFAULT), str::parse);
-    let limit = limit.ok().filter(|it| (1..=most).contains(it));
-    Ok(HistoryFilter {
-        service: text("service").map(str::to_owned),
-        group: text("group").map(str::to_owned),
-        instance_id: text("instanceId").map(str::to_owned),
-        address: address.map_err(|why| invalid("address", format!("is invalid: {why}")))?,
-        app: text("app").map(str::to_owned),
-        since_ms: time("since")?.unwrap_or(0),
-        until_ms: time("until")?,
-        limit: limit.ok_or_else(|| invalid("limit", format!("must be 1 to {most}")))?,
-    })
 }
 
 /// `GET /api/history`.

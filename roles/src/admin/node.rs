@@ -24,6 +24,7 @@ use rollcall_io::tls::TlsClientFiles;
 use super::peer_query::AdminPeerQuery;
 use crate::config::SofaFormat;
 use crate::data::history::HistoryStore;
+use crate::http::reply::ApiError;
 use crate::meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
 use crate::runtime::client_move::ClientMove;
 
@@ -387,5 +388,32 @@ impl ProposalError {
                         | MetaRefusal::TooManyAddresses { .. }
                 )
         )
+    }
+}
+
+impl From<QueryError> for ApiError {
+    fn from(error: QueryError) -> Self {
+        Self::Unavailable {
+            why: error.to_string(),
+        }
+    }
+}
+
+/// Splits the result of a proposal: a refusal becomes a normal response, and any other failure an
+/// error.
+pub(super) fn split_refusal<T>(
+    result: Result<T, ProposalError>,
+) -> Result<Result<T, MetaRefusal>, ApiError> {
+    match result {
+        Ok(applied) => Ok(Ok(applied)),
+        Err(ProposalError::Refused(refusal)) => Ok(Err(refusal)),
+        Err(ProposalError::Oversized(why)) => Err(ApiError::Invalid {
+            why: why.to_string(),
+        }),
+        Err(ProposalError::NotStored(why)) => Err(ApiError::Unavailable { why }),
+        Err(ProposalError::NotCommitted(why)) => Err(ApiError::Unavailable {
+            why: why.to_string(),
+        }),
+        Err(ProposalError::NoResponse(error)) => Err(error.into()),
     }
 }

@@ -12,7 +12,7 @@ use rollcall_io::http::Urgency;
 
 use super::Role;
 use super::endpoint::{AdminChange, Endpoint};
-use super::reply::{ApiError, Produces};
+use crate::http::reply::{ApiError, Produces};
 
 /// An entry of a route table.
 #[derive(Debug)]

@@ -17,7 +17,7 @@ use rollcall_io::http::{
 
 use super::api::session_nodes::{self, Reach};
 use super::api::{self, ApiCall};
-use super::auth::access::{AccessPolicy, AdminGrant};
+use super::auth::access::{self, AdminGrant};
 use super::auth::audit::AuditLog;
 use super::auth::tickets::Tickets;
 use super::console::{self, RecentHistory};
@@ -27,10 +27,11 @@ use super::endpoint::{
 };
 use super::metrics::{self, ResponseCounts};
 use super::node::{AdminNode, NodePhase};
-use super::params::Params;
-use super::reply::{self, ApiError};
 use super::routes::{self, RouteMatch};
 use super::{Role, auth, gather, history};
+use crate::http::access::AccessPolicy;
+use crate::http::params::Params;
+use crate::http::reply::{self, ApiError};
 use crate::runtime::port_hint::PortHint;
 
 /// The state shared by all admin ports of a node.
@@ -107,9 +108,7 @@ impl AdminServer {
         let urgency = route.urgency;
         let signed_in = self.signed_in(head);
         let with_secret = signed_in.as_ref().unwrap_or(head);
-        let grant = self
-            .access
-            .check(route, with_secret, peer, &self.node.meta())?;
+        let grant = access::check(&self.access, route, with_secret, peer, &self.node.meta())?;
         reply::check_accept(&head.headers, route.produces)?;
         let admitted_route = AdmittedRoute { found, grant };
         Ok(Admitted::Here {

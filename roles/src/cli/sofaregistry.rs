@@ -20,11 +20,11 @@ use rollcall_io::clock::Clock;
 use rollcall_io::host::random;
 use serde_json::{Value, json};
 
-use crate::admin::params;
 use crate::cli::admin_commands::escaped;
 use crate::cli::output::{Output, report, warn};
 use crate::cli::status::StatusError;
 use crate::config::Advertise;
+use crate::http::params;
 use crate::runtime::admin_client::AdminClient;
 
 /// The HTTP port of a session server.

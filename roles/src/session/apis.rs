@@ -21,7 +21,7 @@ use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::http::HttpServer;
 use rollcall_io::net::{Admission, NetOptions, SocketEndedBy, TransportKind};
 
-use crate::admin::AccessPolicy;
+use crate::http::access::AccessPolicy;
 
 use super::gateway::{Gateway, GatewayOptions, StoredInstances};
 use super::http::HttpApi;
@@ -47,6 +47,8 @@ pub(crate) struct ApiOptions {
     pub(crate) probe_networks: ProbeNetworks,
     /// The admin port. Admin requests that arrive on the clients' HTTP port are redirected to it.
     pub(crate) admin_port: u16,
+    /// Whether a Nacos path belongs to the admin API.
+    pub(crate) is_admin_path: fn(&str) -> bool,
     /// The access policy, shared with the admin ports.
     pub(crate) access: AccessPolicy,
 }
@@ -69,6 +71,7 @@ pub(crate) struct ClientApis {
     /// Serves both HTTP APIs.
     http_server: RefCell<Option<HttpServer>>,
     admin_port: u16,
+    is_admin_path: fn(&str) -> bool,
     context_path: ContextPath,
     swept_at: Cell<Instant>,
 }
@@ -101,6 +104,7 @@ impl ClientApis {
             gateway,
             http_server: RefCell::default(),
             admin_port: options.admin_port,
+            is_admin_path: options.is_admin_path,
             context_path: options.context_path,
             swept_at: Cell::default(),
         })
@@ -121,6 +125,7 @@ impl ClientApis {
                 nacos: Rc::clone(&self.nacos),
                 http: Rc::clone(&self.http),
                 admin_port: self.admin_port,
+                is_admin_path: self.is_admin_path,
                 context_path: self.context_path.clone(),
             };
             self.http_server.replace(Some(port.start(sources)?));

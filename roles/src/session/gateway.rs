@@ -49,7 +49,7 @@ use rollcall_io::grpc::GrpcSendQueue;
 use rollcall_io::net::{Admission, CloseReason, SocketEndedBy};
 use slab::Slab;
 
-use crate::admin::AccessPolicy;
+use crate::http::access::AccessPolicy;
 use crate::session::permissions::SharedGuard;
 use config::ServedConfigs;
 use control::ControlClient;

@@ -38,9 +38,9 @@ use rollcall_io::clock::Clock;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 use serde_json::json;
 
-use crate::admin::params::Params;
-use crate::admin::{history, reply};
 use crate::config::redaction::redact_echo;
+use crate::http::params::Params;
+use crate::http::{history, reply};
 use crate::session::gateway::{Gateway, HttpError};
 
 use lists::ListResponder;
@@ -50,11 +50,6 @@ use routes::V1Route;
 pub(super) use routes::allowed_methods;
 
 const OPENAPI_JSON: &str = include_str!("../../openapi.json");
-
-/// Whether a path belongs to the `/v1` API.
-pub(crate) fn is_v1_path(path: &str) -> bool {
-    path.starts_with("/v1/")
-}
 
 /// A request whose head is valid and whose client is authenticated.
 pub(super) struct V1Call {

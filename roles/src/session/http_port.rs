@@ -19,13 +19,12 @@ use rollcall_io::http::{
     HttpRequest, HttpResponse, HttpServer, HttpService, OverTls, RequestHead, Urgency,
 };
 
-use crate::admin::is_nacos_admin_path;
-use crate::admin::reply;
 use crate::config::redaction::redact_url;
+use crate::http::{is_v1_path, reply};
 use crate::runtime::port_hint::PortHint;
 
 use super::gateway::{Gateway, HttpError};
-use super::http::{self, HttpApi, V1Call, is_v1_path};
+use super::http::{self, HttpApi, V1Call};
 use super::nacos::{self, Nacos};
 
 impl From<ParameterError> for HttpError {
@@ -52,6 +51,7 @@ pub(super) struct HttpPort {
     pub(super) nacos: Rc<Nacos>,
     pub(super) http: Rc<HttpApi>,
     pub(super) admin_port: u16,
+    pub(super) is_admin_path: fn(&str) -> bool,
     pub(super) context_path: ContextPath,
 }
 
@@ -126,7 +126,7 @@ impl HttpPort {
     ) -> Result<Destination, HttpError> {
         match target {
             // The admin port checks these requests itself.
-            Target::Nacos(path) if is_nacos_admin_path(&path) => {
+            Target::Nacos(path) if (self.is_admin_path)(&path) => {
                 return Ok(Destination::AdminPort(path));
             }
             Target::Console if [Method::GET, Method::HEAD].contains(&head.method) => {

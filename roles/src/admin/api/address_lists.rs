@@ -7,7 +7,8 @@ use rollcall_core::meta::MetaRefusal;
 use rollcall_core::meta::address_lists::AddressList;
 
 use crate::admin::node::AdminNode;
-use crate::admin::reply::{self, ApiError};
+use crate::admin::node::split_refusal;
+use crate::http::reply::{self, ApiError};
 
 /// Applies `change` to the list, again if another change came first. Writes nothing if the list
 /// stays the same.
@@ -22,7 +23,7 @@ pub(super) async fn update(
         let Some(command) = list.replace(&node.meta(), ips) else {
             return Ok(Ok(()));
         };
-        match reply::split_refusal(node.propose(command).await)? {
+        match split_refusal(node.propose(command).await)? {
             Err(MetaRefusal::NotNewer { .. }) => {}
             outcome => return Ok(outcome.map(drop)),
         }

@@ -17,13 +17,13 @@ use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use serde::{Deserialize, Serialize};
 
 use super::{ApiCall, meta, openness};
-use crate::admin::auth::access::AccessPolicy;
 use crate::admin::auth::audit::with_detail;
 use crate::admin::configs::import::audit_detail;
 use crate::admin::configs::record::{self, ConfigRecord};
 use crate::admin::node::AdminNode;
-use crate::admin::params;
-use crate::admin::reply::{self, ApiError};
+use crate::http::access::AccessPolicy;
+use crate::http::params;
+use crate::http::reply::{self, ApiError};
 
 /// How much of a backup is encoded at a time.
 const CHUNK_BYTES: usize = 256 << 10;

@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::ApiCall;
 use crate::admin::node::AdminNode;
 use crate::admin::peer_query::Survey;
-use crate::admin::reply;
 use crate::admin::survey::busiest::{local_busiest, local_subscriber_counts, merge_busiest};
 use crate::admin::survey::survey_cluster;
+use crate::http::reply;
 
 /// The response of `/api/services/busiest`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

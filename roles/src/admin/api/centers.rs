@@ -12,9 +12,9 @@ use serde_json::json;
 
 use super::{ApiCall, meta};
 use crate::admin::node::{AdminNode, ProposalError};
-use crate::admin::reply::ApiError;
-use crate::admin::{params, reply};
 use crate::config::center_server;
+use crate::http::reply::ApiError;
+use crate::http::{params, reply};
 
 /// The delay before a failed proposal of a configured data center is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -19,10 +19,11 @@ use serde_json::{Map, Value, json};
 
 use super::{ApiCall, address_lists, session_nodes};
 use crate::admin::endpoint::{ClientAction, PersistentChange};
+use crate::admin::node::split_refusal;
 use crate::admin::node::{AdminNode, ProposalOutcome};
-use crate::admin::params::{self, Params};
-use crate::admin::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
 use crate::config::SofaFormat;
+use crate::http::params::{self, Params};
+use crate::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
 
 /// `/api/clients/off` and `/on` with `{"connectIds":[…]}`, each `"ip:port"` or a 6.x object.
 ///
@@ -294,7 +295,7 @@ async fn change(
     let Some(command) = command else {
         return Ok(Err("ips is empty".into()));
     };
-    let proposed = reply::split_refusal(node.propose(command).await)?;
+    let proposed = split_refusal(node.propose(command).await)?;
     Ok(proposed.map_err(|refusal| refusal.to_string()))
 }
 

@@ -14,10 +14,12 @@ use serde_json::{Value, json};
 
 use super::{ApiCall, health, meta, voter_list};
 use crate::admin::faults::{HealthInputs, NodeLine};
+use crate::admin::node::split_refusal;
 use crate::admin::node::{AdminNode, ClusterFacts};
-use crate::admin::reply::ApiError;
-use crate::admin::{faults, gather, params, reply};
+use crate::admin::{faults, gather};
 use crate::config::COPIES;
+use crate::http::reply::ApiError;
+use crate::http::{params, reply};
 use crate::meta::raft::RaftStatus;
 use crate::runtime::release::Release;
 
@@ -156,11 +158,11 @@ pub(in crate::admin) async fn set_state(
         ));
     }
     if let Some(command) = drain_command(node, target, state == NodeState::Leaving)
-        && let Err(refusal) = reply::split_refusal(node.propose(command).await)?
+        && let Err(refusal) = split_refusal(node.propose(command).await)?
     {
         return Ok(reply::refused(&refusal.to_string()));
     }
-    match reply::split_refusal(node.set_state(target, state).await)? {
+    match split_refusal(node.set_state(target, state).await)? {
         Ok(()) => Ok(reply::success()),
         Err(refusal) => Ok(reply::refused(&refusal.to_string())),
     }

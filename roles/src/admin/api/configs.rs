@@ -17,7 +17,7 @@ use crate::admin::configs::record::{self, ConfigRecord};
 use crate::admin::configs::search::ConfigSearch;
 use crate::admin::configs::{self, ConfigEdit};
 use crate::admin::node::AdminNode;
-use crate::admin::reply::{self, ApiError, GenericResponse};
+use crate::http::reply::{self, ApiError, GenericResponse};
 
 const KEY_PARAMETERS: [&str; 3] = ["namespace", "group", "dataId"];
 

@@ -17,10 +17,10 @@ use super::session::text_line;
 use super::{ApiCall, format, json as shape};
 use crate::admin::gather::{self, JsonStream};
 use crate::admin::node::{AdminNode, QueryError, label};
-use crate::admin::params;
 use crate::admin::peer_query::AdminPeerQuery;
-use crate::admin::reply::{self, ApiError};
 use crate::config::SofaFormat;
+use crate::http::params;
+use crate::http::reply::{self, ApiError};
 
 /// `/digest/datum/query?dataId=&group=&instanceId=&dataCenter=`: the datum with all its publishers.
 pub(in crate::admin) async fn datum(

@@ -18,7 +18,7 @@ use rollcall_io::http::{HttpRequest, HttpResponse};
 use super::ApiCall;
 use crate::admin::gather;
 use crate::admin::node::{AdminNode, DiscoveryPreference, NodeFacts, NodePhase};
-use crate::admin::reply::{ApiError, JSON, Produces, check_accept, json, text, typed};
+use crate::http::reply::{ApiError, JSON, Produces, check_accept, json, text, typed};
 
 /// A session server in a discovery response.
 #[derive(Debug, PartialEq, Eq)]

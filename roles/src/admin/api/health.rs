@@ -13,8 +13,8 @@ use hyper::StatusCode;
 use rollcall_io::http::HttpResponse;
 
 use crate::admin::node::{AdminNode, ClusterFacts, NodeFacts, NodePhase};
-use crate::admin::reply::{CommonResponse, json_with, text};
 use crate::admin::{Role, gather};
+use crate::http::reply::{CommonResponse, json_with, text};
 use crate::runtime::messages::NodeReadiness;
 
 /// `/health/check`: 200 or 500 with the component states that SOFARegistry monitoring parses, and

@@ -1,77 +1,23 @@
 //! Lists the instances of a service, and sets, lifts and lists their overrides.
-//!
-//! The `/v1` API, which serves the keys that own instances, shares the JSON that is defined here.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use rollcall_core::gateway::{Caller, Protocol, RefusalKind};
 use rollcall_core::meta::MetaState;
-use rollcall_core::meta::overrides::{EffectiveInstance, Override, OverrideChange, all_overrides};
+use rollcall_core::meta::overrides::{Override, OverrideChange, all_overrides};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::http::HttpResponse;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::ApiCall;
 use crate::admin::endpoint::OverrideAction;
 use crate::admin::node::AdminNode;
 use crate::admin::overrides;
-use crate::admin::params::Params;
-use crate::admin::reply::{self, ApiError, ChangedService};
-
-/// An instance as consumers see it.
-#[derive(Serialize)]
-pub(in crate::admin) struct InstanceJson<'a> {
-    address: String,
-    cluster: &'a str,
-    enabled: bool,
-    healthy: bool,
-    weight: f64,
-    metadata: &'a BTreeMap<String, String>,
-    value: &'a str,
-    app: &'a str,
-    zone: &'a str,
-    overridden: bool,
-    pinned: bool,
-}
-
-impl<'a> From<&'a EffectiveInstance> for InstanceJson<'a> {
-    fn from(effective: &'a EffectiveInstance) -> Self {
-        let instance = &effective.instance;
-        Self {
-            address: effective.address.to_string(),
-            cluster: &instance.cluster,
-            enabled: instance.enabled,
-            healthy: instance.healthy,
-            weight: instance.weight,
-            metadata: &instance.metadata,
-            value: &effective.value,
-            app: &effective.app,
-            zone: &effective.zone,
-            overridden: effective.is_overridden,
-            pinned: effective.is_pinned,
-        }
-    }
-}
-
-/// The JSON body of a change. An omitted field keeps its value, so a misspelled one is refused.
-#[derive(Default, PartialEq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct ChangeJson {
-    enabled: Option<bool>,
-    weight: Option<f64>,
-    /// `null` removes a key.
-    metadata: BTreeMap<String, Option<String>>,
-    pinned: Option<bool>,
-}
-
-/// The response that lists instances.
-pub(crate) fn instances_response(instances: &[EffectiveInstance]) -> HttpResponse {
-    let instances: Vec<_> = instances.iter().map(InstanceJson::from).collect();
-    reply::json(&BTreeMap::from([("instances", instances)]))
-}
+use crate::http::instances::{instances_response, parse_override_change};
+use crate::http::params::Params;
+use crate::http::reply::{self, ApiError, ChangedService};
 
 /// The service that the parameters `service`, `instanceId` and `group` name.
 pub(in crate::admin) fn service(params: &Params) -> Result<DataInfoId, ApiError> {
@@ -162,28 +108,6 @@ pub(in crate::admin) async fn change(
     };
     response.extensions_mut().insert(ChangedService(service));
     Ok(response)
-}
-
-/// Parses the body of a change. It is JSON whatever its declared type, because `curl -d` declares a
-/// form.
-pub(crate) fn parse_override_change(body: &[u8]) -> Result<OverrideChange, String> {
-    let expected = "the body must be a JSON object with enabled, weight, metadata or pinned";
-    // serde would also read the fields from an array.
-    if !body.trim_ascii_start().starts_with(b"{") {
-        return Err(expected.to_owned());
-    }
-    let body = serde_json::from_slice::<ChangeJson>(body);
-    let body = body.map_err(|error| format!("{expected}: {:.200}", error.to_string()))?;
-    if body == ChangeJson::default() {
-        return Err(expected.to_owned());
-    }
-    Ok(OverrideChange {
-        enabled: body.enabled,
-        weight: body.weight,
-        metadata: body.metadata,
-        pinned: body.pinned,
-        ..OverrideChange::default()
-    })
 }
 
 /// The change of a console form, which sets or removes one metadata entry at a time.

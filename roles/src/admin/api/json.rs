@@ -11,8 +11,8 @@ use rollcall_core::query::{
 use serde::Serialize;
 use serde_json::Value;
 
-use super::instances::InstanceJson;
-use crate::admin::params::canonical;
+use crate::http::instances::InstanceJson;
+use crate::http::params::canonical;
 
 /// A publisher, subscriber or watcher.
 #[derive(Serialize)]

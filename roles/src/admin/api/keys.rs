@@ -8,11 +8,12 @@ use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
 use super::{ApiCall, centers, meta, openness};
-use crate::admin::auth::access::AccessPolicy;
+use crate::admin::gather;
 use crate::admin::node::AdminNode;
-use crate::admin::reply::ApiError;
-use crate::admin::{gather, reply};
 use crate::config::redaction::redact;
+use crate::http::access::AccessPolicy;
+use crate::http::reply;
+use crate::http::reply::ApiError;
 
 /// `/api/access`.
 pub(in crate::admin) fn list(node: &dyn AdminNode) -> HttpResponse {

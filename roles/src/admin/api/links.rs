@@ -6,7 +6,7 @@ use rollcall_io::links::LinkInfo;
 use serde_json::{Value, json};
 
 use crate::admin::node::NodeFacts;
-use crate::admin::reply;
+use crate::http::reply;
 
 /// `/api/links`: this node's identity and each established link. Ids are strings, because some JSON
 /// parsers lose precision on 64-bit numbers.

@@ -5,8 +5,8 @@ use rollcall_io::http::HttpResponse;
 use super::{ApiCall, cluster};
 use crate::admin::node::{AdminNode, label};
 use crate::admin::peer_query::{AdminPeerQuery, Survey};
-use crate::admin::reply::{ApiError, JSON, json, typed};
 use crate::admin::survey::load::NodeLoad;
+use crate::http::reply::{ApiError, JSON, json, typed};
 
 /// `/api/load?node=`: the counters of the node with this name, id or address, or of this node.
 pub(in crate::admin) async fn show(

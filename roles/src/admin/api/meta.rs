@@ -13,10 +13,11 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{ApiCall, openness};
-use crate::admin::auth::access::AccessPolicy;
+use crate::admin::node::split_refusal;
 use crate::admin::node::{AdminNode, ProposalOutcome};
-use crate::admin::params::{self, Params};
-use crate::admin::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
+use crate::http::access::AccessPolicy;
+use crate::http::params::{self, Params};
+use crate::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
 
 /// `/decisionMode`: validates the mode and ignores it. SOFARegistry 5.4.2 stores it but never reads
 /// it, so the endpoint exists only for scripts that set it.
@@ -244,7 +245,7 @@ pub(in crate::admin) async fn apply(
     node: &dyn AdminNode,
     command: MetaCommand,
 ) -> Result<HttpResponse, ApiError> {
-    match reply::split_refusal(node.propose(command).await)? {
+    match split_refusal(node.propose(command).await)? {
         Ok(ProposalOutcome { affected: 0, .. }) => Ok(reply::success()),
         Ok(ProposalOutcome { affected, .. }) => Ok(reply::with_result(
             reply::success(),

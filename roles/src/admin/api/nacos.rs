@@ -21,8 +21,8 @@ use super::{ApiCall, discovery};
 use crate::admin::endpoint::NacosView;
 use crate::admin::gather::{self, JsonStream};
 use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::params::canonical;
-use crate::admin::reply::ApiError;
+use crate::http::params::canonical;
+use crate::http::reply::ApiError;
 
 pub(in crate::admin) use moves::move_clients;
 

@@ -14,8 +14,8 @@ use super::json::Url;
 use super::{ApiCall, discovery, format};
 use crate::admin::Role;
 use crate::admin::node::{AdminNode, ClusterFacts, NodeFacts, NodePhase};
-use crate::admin::reply::{self, ApiError};
 use crate::config::SofaFormat;
+use crate::http::reply::{self, ApiError};
 
 /// A node in the list of one role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,9 +13,10 @@ use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::admin::auth::access::AccessPolicy;
 use crate::admin::node::AdminNode;
-use crate::admin::reply::{self, ApiError, ChangeResult, ChangeWarnings};
+use crate::admin::node::split_refusal;
+use crate::http::access::AccessPolicy;
+use crate::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
 
 /// The number of warnings for one change.
 const WARNINGS_MAX: usize = 20;
@@ -210,7 +211,7 @@ pub(super) async fn apply_with_effects(
     let mut outcome = Ok(Ok(0));
     for command in commands {
         let Ok(Ok(affected)) = outcome else { break };
-        let proposed = reply::split_refusal(node.propose(command).await);
+        let proposed = split_refusal(node.propose(command).await);
         outcome = proposed.map(|applied| applied.map(|it| affected + it.affected));
     }
     let mut warnings = before.map_or_else(Vec::new, |before| {

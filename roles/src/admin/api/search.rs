@@ -17,11 +17,11 @@ use crate::admin::endpoint::Listing;
 use crate::admin::gather::JsonStream;
 use crate::admin::node::{AdminNode, QueryError};
 use crate::admin::peer_query::{RowFilter, ScanTable};
-use crate::admin::reply::{self, ApiError};
 use crate::admin::survey::connections::of_older_node;
 use crate::admin::survey::listing::{ServiceListing, ServiceSearch};
 use crate::admin::survey::registration::RegistrationList;
 use crate::admin::survey::scan::{ClusterScan, ResultBudget, ScanRow};
+use crate::http::reply::{self, ApiError};
 
 /// Calls the handler of a listing.
 pub(in crate::admin) async fn list(

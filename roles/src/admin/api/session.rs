@@ -20,10 +20,10 @@ use super::session_nodes::{self, Reach};
 use super::{ApiCall, discovery, format, json as shape, nodes};
 use crate::admin::gather::{self, JsonStream};
 use crate::admin::node::{AdminNode, QueryError, label};
-use crate::admin::params;
 use crate::admin::peer_query::{AdminPeerQuery, RegistrationKinds};
-use crate::admin::reply::{ApiError, JSON, json, text, typed, wants_text};
 use crate::config::SofaFormat;
+use crate::http::params;
+use crate::http::reply::{ApiError, JSON, json, text, typed, wants_text};
 
 impl RegistrationKinds {
     fn parse(text: &str) -> Result<Self, ApiError> {

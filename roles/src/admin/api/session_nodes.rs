@@ -19,8 +19,9 @@ use serde_json::{Map, json};
 use super::{ApiCall, format, nodes};
 use crate::admin::node::{AdminNode, QueryError, label};
 use crate::admin::peer_query::{AdminPeerQuery, OperatorQuery};
-use crate::admin::reply::{self, ApiError, CommonResponse, GenericResponse};
-use crate::admin::{Role, gather, params};
+use crate::admin::{Role, gather};
+use crate::http::params;
+use crate::http::reply::{self, ApiError, CommonResponse, GenericResponse};
 
 /// Which session nodes a request covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

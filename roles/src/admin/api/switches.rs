@@ -7,8 +7,9 @@ use serde_json::{Map, json};
 
 use super::{ApiCall, address_lists, meta};
 use crate::admin::node::AdminNode;
-use crate::admin::reply::{self, ApiError};
+use crate::admin::node::split_refusal;
 use crate::config::SofaFormat;
+use crate::http::reply::{self, ApiError};
 
 /// `/digest/pushSwitch`: the fields of SOFARegistry 5.4.2 and of 6.x, which do not collide.
 pub(in crate::admin) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
@@ -57,7 +58,7 @@ pub(in crate::admin) async fn set(
             on,
             version: meta::clock_version(node),
         };
-        if let Err(refusal) = reply::split_refusal(node.propose(command).await)? {
+        if let Err(refusal) = split_refusal(node.propose(command).await)? {
             return Ok(reply::refused(&refusal.to_string()));
         }
     }

@@ -7,7 +7,8 @@ use serde_json::json;
 
 use super::ApiCall;
 use crate::admin::node::AdminNode;
-use crate::admin::reply::{self, ApiError};
+use crate::admin::node::split_refusal;
+use crate::http::reply::{self, ApiError};
 
 /// `GET /api/nacos/last-ref-time`.
 pub(in crate::admin) fn show(node: &dyn AdminNode) -> HttpResponse {
@@ -30,7 +31,7 @@ pub(in crate::admin) async fn set(
         return Err(ApiError::Invalid { why });
     }
     let command = time_scale::command(&node.meta(), scale);
-    match reply::split_refusal(node.propose(command).await)? {
+    match split_refusal(node.propose(command).await)? {
         Ok(_) => Ok(show(node)),
         Err(refusal) => Err(ApiError::Invalid {
             why: refusal.to_string(),

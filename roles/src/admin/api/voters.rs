@@ -13,8 +13,8 @@ use serde_json::json;
 use super::nodes::host_of;
 use super::{ApiCall, cluster, discovery, voter_list};
 use crate::admin::node::{AdminNode, ClusterFacts};
-use crate::admin::params::{Params, json_body};
-use crate::admin::reply::{self, ApiError, GenericResponse};
+use crate::http::params::{Params, json_body};
+use crate::http::reply::{self, ApiError, GenericResponse};
 use plan::Candidate;
 
 /// `/api/cluster/meta/add?node=` and `/api/cluster/meta/remove?node=`: starts or stops the meta

@@ -1,84 +1,24 @@
-//! Decides who may use which route, and which host names this node accepts.
-//!
-//! Without a configured token, requests from this host may make changes. With one, all requests
-//! need it by default, because behind a sidecar, port-forward or proxy every request comes from
-//! this host.
-//!
-//! A browser request is never trusted without a token. Any web page can trigger one, even under its
-//! own host name after pointing that name at this node (DNS rebinding).
+//! Decides who may use which admin route under the node's [`AccessPolicy`].
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::HeaderMap;
-use hyper::header::{AUTHORIZATION, FORWARDED, HOST, HeaderName, HeaderValue};
-use rollcall_core::auth::{ANONYMOUS, AccessKey, AccessKeys, AdminRole};
-use rollcall_core::cluster::link::Secret;
-use rollcall_core::gateway::{Attempt, GuessTarget, Verdict};
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole};
+use rollcall_core::gateway::GuessTarget;
 use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::RegistrationOwner;
 use rollcall_io::http::{OverTls, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 
 use super::config_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
-use crate::admin::browser::is_from_browser;
-use crate::admin::reply::ApiError;
 use crate::admin::routes::Route;
-use crate::config::{Config, MaskedString, TlsMode};
-use crate::runtime::node_guard::NodeGuard;
-
-/// The access policy of the admin server. The client ports apply parts of it.
-#[derive(Clone)]
-pub struct AccessPolicy {
-    /// The admin bearer token.
-    pub token: Option<MaskedString>,
-    /// Whether any program may make changes without a token.
-    pub is_open: bool,
-    /// Whether programs on this host may make changes without a token.
-    pub trust_loopback: bool,
-    /// This host's addresses other than loopback. The kernel drops remote packets that claim one as
-    /// their source.
-    pub local_ips: Vec<IpAddr>,
-    /// The host names that requests may use, in lower case. IP addresses and `localhost` are always
-    /// accepted.
-    pub host_names: Vec<String>,
-    /// Whether programs other than browsers may use any host name, as `allow_unauthenticated_admin = true` promises.
-    pub accepts_any_host_name: bool,
-    /// The secret from which the secrets of access keys are derived.
-    pub root_secret: Option<Secret>,
-    /// Whether reading anything beyond the vital routes needs credentials even while no access key
-    /// exists.
-    pub requires_keys: bool,
-    /// Whether unauthenticated remote clients may use the client API on the session port.
-    pub allows_remote_clients: bool,
-    /// Whether the Nacos ports or the admin ports require TLS.
-    pub requires_tls_for_http: bool,
-    /// Whether the Bolt port requires TLS.
-    pub requires_tls_for_bolt: bool,
-    /// The throttle and the refusal counters, shared by all copies of this policy.
-    pub(crate) node_guard: Arc<NodeGuard>,
-}
-
-impl Default for AccessPolicy {
-    fn default() -> Self {
-        Self {
-            token: None,
-            is_open: false,
-            trust_loopback: true,
-            local_ips: Vec::new(),
-            host_names: Vec::new(),
-            accepts_any_host_name: false,
-            root_secret: None,
-            requires_keys: false,
-            allows_remote_clients: true,
-            requires_tls_for_http: false,
-            requires_tls_for_bolt: false,
-            node_guard: Arc::default(),
-        }
-    }
-}
+use crate::config::MaskedString;
+use crate::http::access::{AccessPolicy, bearer, is_operator_certificate};
+use crate::http::browser::is_from_browser;
+use crate::http::reply::ApiError;
 
 /// How a request was authenticated, and the admin role that this grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,342 +93,195 @@ enum CredentialCheck {
 #[derive(Clone, Copy)]
 pub(super) struct VerifiedSecret;
 
-/// The certificate role that grants full admin access.
-const OPERATOR: &str = "operator";
+/// Authorizes a request for `route`.
+pub(in crate::admin) fn check(
+    policy: &AccessPolicy,
+    route: &Route,
+    head: &RequestHead,
+    peer: SocketAddr,
+    meta_state: &MetaState,
+) -> Result<AdminGrant, ApiError> {
+    let credentials = authenticate(policy, head, peer, meta_state);
+    if let CredentialCheck::Throttled(wait) = credentials
+        && route.urgency != Urgency::Vital
+    {
+        return Err(ApiError::TooManyAttempts { wait });
+    }
+    // Vital routes accept any host name: clients, probes and scrapers use arbitrary names, and
+    // the responses are not secret.
+    if !matches!(credentials, CredentialCheck::Valid(_)) && route.urgency != Urgency::Vital {
+        policy.check_host(head)?;
+    }
+    // What clients need to read a list, a key or TLS, is needed here too.
+    let lacks_tls = (policy.requires_tls_for_http || policy.requires_tls_for_bolt)
+        && head.extensions.get::<OverTls>().is_none()
+        && !policy.is_local(&head.headers, peer);
+    let free = if lacks_tls || needs_key(policy, meta_state) {
+        AdminRole::Nothing
+    } else {
+        AdminRole::Read
+    };
+    let needs = route.required_role();
+    let is_anonymous = matches!(credentials, CredentialCheck::Missing) && !lacks_tls;
+    let granted = grant(policy, credentials, &head.headers, peer);
+    let mut configs = match (route.endpoint.uses_configs(), &granted) {
+        (true, Ok(grant)) => grant.config_rights(meta_state),
+        (true, Err(_)) if is_anonymous => anonymous_rights(policy, head, peer, meta_state),
+        _ => ConfigRights::default(),
+    };
+    let permission = route.endpoint.config_permission();
+    let has_permission = permission.is_some_and(|it| configs.has_any(it));
+    let grant = match granted {
+        Ok(grant) if grant.admin_role >= needs || has_permission => grant,
+        _ if needs <= free || has_permission => AuthMethod::Anonymous.with(AdminRole::Nothing),
+        Ok(_) if route.carries_configs() => return Err(WRITE_DENIED),
+        Ok(_) if permission.is_some() => return Err(READ_DENIED),
+        Ok(_) => return Err(permission_denied(needs)),
+        Err(error) => return Err(error),
+    };
+    configs.lists_all = grant.admin_role.max(free) >= AdminRole::Read;
+    Ok(AdminGrant { configs, ..grant })
+}
 
-impl AccessPolicy {
-    /// The policy that `config` describes.
-    pub fn from_config(config: &Config) -> Self {
-        let (admin, tls) = (&config.admin, &config.tls);
-        let listened = [config.session.http, config.meta.http, config.data.http];
-        let advertised = config.node.advertise.iter();
-        let advertised = advertised.map(|advertise| advertise.host().to_ascii_lowercase());
-        Self {
-            token: admin.token.clone(),
-            is_open: config.open_admin_setting().is_some(),
-            trust_loopback: admin.trust_loopback,
-            local_ips: listened.map(|it| it.first().ip().to_canonical()).to_vec(),
-            host_names: advertised.chain(admin.host_names.clone()).collect(),
-            accepts_any_host_name: admin.allow_unauthenticated_admin == Some(true),
-            root_secret: None,
-            requires_keys: config.access.requires_keys(),
-            allows_remote_clients: config.allows_remote_http_clients(),
-            requires_tls_for_http: [tls.nacos, tls.http].contains(&TlsMode::Require),
-            requires_tls_for_bolt: tls.bolt == TlsMode::Require,
-            node_guard: Arc::default(),
+/// The rights of a request that has no credentials and is not trusted. While no key exists, a
+/// browser may read entries from an address whose programs are trusted.
+fn anonymous_rights(
+    policy: &AccessPolicy,
+    head: &RequestHead,
+    peer: SocketAddr,
+    meta_state: &MetaState,
+) -> ConfigRights {
+    let rights = if !needs_key(policy, meta_state) && policy.is_trusted(&head.headers, peer) {
+        ConfigRights::all()
+    } else {
+        ConfigRights::of_key(ANONYMOUS, meta_state)
+    };
+    rights.without_writing()
+}
+
+fn needs_key(policy: &AccessPolicy, meta_state: &MetaState) -> bool {
+    policy.requires_keys || AccessKey::any_exists(meta_state)
+}
+
+fn authenticate(
+    policy: &AccessPolicy,
+    head: &RequestHead,
+    peer: SocketAddr,
+    meta_state: &MetaState,
+) -> CredentialCheck {
+    let by_certificate = || {
+        // Ignore a browser's certificate: it is sent automatically, whichever page triggers the
+        // request.
+        let certificate = head.extensions.get::<Arc<PeerCertificate>>();
+        let certificate = certificate.filter(|_| !is_from_browser(&head.headers))?;
+        let by = AuthMethod::Certificate(certificate.name.clone());
+        if is_operator_certificate(certificate) {
+            return Some(CredentialCheck::Valid(by.with(AdminRole::Administer)));
         }
+        let key = AccessKey::find(meta_state, &certificate.name)?;
+        let uses_configs = !key.read_config.is_empty() || !key.write_config.is_empty();
+        let is_of_use = key.power() > AdminRole::Nothing || uses_configs;
+        is_of_use.then(|| CredentialCheck::Valid(by.with(key.power())))
+    };
+    let Some(given) = bearer(&head.headers) else {
+        return by_certificate().unwrap_or(CredentialCheck::Missing);
+    };
+    let checked = if head.extensions.get::<VerifiedSecret>().is_some() {
+        Ok(identify(policy, given, meta_state).1)
+    } else {
+        check_secret(policy, given, peer, meta_state)
+    };
+    match checked {
+        Ok(Some(grant)) => CredentialCheck::Valid(grant),
+        Ok(None) => CredentialCheck::Invalid,
+        Err(wait) => CredentialCheck::Throttled(wait),
     }
+}
 
-    /// Sets the secret from which the secrets of access keys are derived.
-    pub(crate) fn with_root(mut self, root_secret: Option<Secret>) -> Self {
-        self.root_secret = root_secret;
-        self
+/// Checks the admin token, or an access key given as `name:secret`. The error is how long the
+/// address must wait because of earlier wrong secrets.
+pub(in crate::admin) fn check_secret(
+    policy: &AccessPolicy,
+    given: &str,
+    peer: SocketAddr,
+    meta_state: &MetaState,
+) -> Result<Option<AdminGrant>, Duration> {
+    let (target, grant) = identify(policy, given, meta_state);
+    match target {
+        GuessTarget::AdminToken => policy.check_token(given, peer, needs_key(policy, meta_state)),
+        target => policy.judge(target, given, peer, grant.is_some()),
+    }?;
+    Ok(grant)
+}
+
+/// Returns the secret that a bearer token claims to be, and its grant if it is right.
+fn identify(
+    policy: &AccessPolicy,
+    given: &str,
+    meta_state: &MetaState,
+) -> (GuessTarget, Option<AdminGrant>) {
+    if policy.is_token(given) {
+        let grant = AuthMethod::Token.with(AdminRole::Administer);
+        return (GuessTarget::AdminToken, Some(grant));
     }
+    let (name, secret) = given.split_once(':').unwrap_or_default();
+    let (Some(key), Some(root)) = (AccessKey::find(meta_state, name), &policy.root_secret) else {
+        return (GuessTarget::AdminToken, None);
+    };
+    let is_right = MaskedString::new(key.secret(root, name)).matches(secret);
+    let grant = is_right.then(|| AuthMethod::Key(name.into()).with(key.power()));
+    (
+        GuessTarget::Key(RegistrationOwner::new(name, Some(key.born_ms))),
+        grant,
+    )
+}
 
-    /// The access keys of a node that has loaded none.
-    pub(crate) fn empty_keys(&self) -> AccessKeys {
-        if self.requires_keys {
-            AccessKeys::required(self.root_secret.clone())
-        } else {
-            AccessKeys::new(self.root_secret.clone())
-        }
-    }
-
-    /// Checks that a client may reach the client API, which then checks its access key.
-    pub(in crate::admin) fn check_client(
-        &self,
-        head: &RequestHead,
-        peer: SocketAddr,
-        meta_state: &MetaState,
-    ) -> Result<(), ApiError> {
-        if is_from_browser(&head.headers) {
-            self.check_host(head)?;
-        }
-        let is_allowed = self.allows_remote_clients || AccessKey::any_exists(meta_state);
-        if is_allowed || self.is_local(&head.headers, peer) {
-            Ok(())
-        } else {
-            Err(ApiError::Forbidden {
-                why: "clients on other hosts are not allowed: create an access key (`rollcall access add-key`), or add \"nacos\" to [access] open",
-            })
-        }
-    }
-
-    /// Whether a request to the `/v1` API needs TLS. That API has no setting of its own, and offers
-    /// what the other ports offer. If only Bolt requires TLS, programs on this host are exempt.
-    pub(crate) fn requires_tls_for_v1(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
-        self.requires_tls_for_http || self.requires_tls_for_bolt && !self.is_local(headers, peer)
-    }
-
-    /// Authorizes a request for `route`.
-    pub(in crate::admin) fn check(
-        &self,
-        route: &Route,
-        head: &RequestHead,
-        peer: SocketAddr,
-        meta_state: &MetaState,
-    ) -> Result<AdminGrant, ApiError> {
-        let credentials = self.authenticate(head, peer, meta_state);
-        if let CredentialCheck::Throttled(wait) = credentials
-            && route.urgency != Urgency::Vital
-        {
-            return Err(ApiError::TooManyAttempts { wait });
-        }
-        // Vital routes accept any host name: clients, probes and scrapers use arbitrary names, and
-        // the responses are not secret.
-        if !matches!(credentials, CredentialCheck::Valid(_)) && route.urgency != Urgency::Vital {
-            self.check_host(head)?;
-        }
-        // What clients need to read a list, a key or TLS, is needed here too.
-        let lacks_tls = (self.requires_tls_for_http || self.requires_tls_for_bolt)
-            && head.extensions.get::<OverTls>().is_none()
-            && !self.is_local(&head.headers, peer);
-        let free = if lacks_tls || self.needs_key(meta_state) {
-            AdminRole::Nothing
-        } else {
-            AdminRole::Read
-        };
-        let needs = route.required_role();
-        let is_anonymous = matches!(credentials, CredentialCheck::Missing) && !lacks_tls;
-        let granted = self.grant(credentials, &head.headers, peer);
-        let mut configs = match (route.endpoint.uses_configs(), &granted) {
-            (true, Ok(grant)) => grant.config_rights(meta_state),
-            (true, Err(_)) if is_anonymous => self.anonymous_rights(head, peer, meta_state),
-            _ => ConfigRights::default(),
-        };
-        let permission = route.endpoint.config_permission();
-        let has_permission = permission.is_some_and(|it| configs.has_any(it));
-        let grant = match granted {
-            Ok(grant) if grant.admin_role >= needs || has_permission => grant,
-            _ if needs <= free || has_permission => AuthMethod::Anonymous.with(AdminRole::Nothing),
-            Ok(_) if route.carries_configs() => return Err(WRITE_DENIED),
-            Ok(_) if permission.is_some() => return Err(READ_DENIED),
-            Ok(_) => return Err(permission_denied(needs)),
-            Err(error) => return Err(error),
-        };
-        configs.lists_all = grant.admin_role.max(free) >= AdminRole::Read;
-        Ok(AdminGrant { configs, ..grant })
-    }
-
-    /// The rights of a request that has no credentials and is not trusted. While no key exists, a
-    /// browser may read entries from an address whose programs are trusted.
-    fn anonymous_rights(
-        &self,
-        head: &RequestHead,
-        peer: SocketAddr,
-        meta_state: &MetaState,
-    ) -> ConfigRights {
-        let rights = if !self.needs_key(meta_state) && self.is_trusted(&head.headers, peer) {
-            ConfigRights::all()
-        } else {
-            ConfigRights::of_key(ANONYMOUS, meta_state)
-        };
-        rights.without_writing()
-    }
-
-    fn needs_key(&self, meta_state: &MetaState) -> bool {
-        self.requires_keys || AccessKey::any_exists(meta_state)
-    }
-
-    fn authenticate(
-        &self,
-        head: &RequestHead,
-        peer: SocketAddr,
-        meta_state: &MetaState,
-    ) -> CredentialCheck {
-        let by_certificate = || {
-            // Ignore a browser's certificate: it is sent automatically, whichever page triggers the
-            // request.
-            let certificate = head.extensions.get::<Arc<PeerCertificate>>();
-            let certificate = certificate.filter(|_| !is_from_browser(&head.headers))?;
-            let by = AuthMethod::Certificate(certificate.name.clone());
-            if is_operator_certificate(certificate) {
-                return Some(CredentialCheck::Valid(by.with(AdminRole::Administer)));
-            }
-            let key = AccessKey::find(meta_state, &certificate.name)?;
-            let uses_configs = !key.read_config.is_empty() || !key.write_config.is_empty();
-            let is_of_use = key.power() > AdminRole::Nothing || uses_configs;
-            is_of_use.then(|| CredentialCheck::Valid(by.with(key.power())))
-        };
-        let Some(given) = bearer(&head.headers) else {
-            return by_certificate().unwrap_or(CredentialCheck::Missing);
-        };
-        let checked = if head.extensions.get::<VerifiedSecret>().is_some() {
-            Ok(self.identify(given, meta_state).1)
-        } else {
-            self.check_secret(given, peer, meta_state)
-        };
-        match checked {
-            Ok(Some(grant)) => CredentialCheck::Valid(grant),
-            Ok(None) => CredentialCheck::Invalid,
-            Err(wait) => CredentialCheck::Throttled(wait),
-        }
-    }
-
-    /// Checks the admin token, or an access key given as `name:secret`. The error is how long the
-    /// address must wait because of earlier wrong secrets.
-    pub(in crate::admin) fn check_secret(
-        &self,
-        given: &str,
-        peer: SocketAddr,
-        meta_state: &MetaState,
-    ) -> Result<Option<AdminGrant>, Duration> {
-        let (target, grant) = self.identify(given, meta_state);
-        match target {
-            GuessTarget::AdminToken => self.check_token(given, peer, self.needs_key(meta_state)),
-            target => self.judge(target, given, peer, grant.is_some()),
-        }?;
-        Ok(grant)
-    }
-
-    /// Checks a bearer token that names no key, like [`Self::check_secret`]. It is not a guess if
-    /// the node has no secret at all.
-    pub(crate) fn check_token(
-        &self,
-        given: &str,
-        peer: SocketAddr,
-        needs_key: bool,
-    ) -> Result<bool, Duration> {
-        if self.token.is_none() && !needs_key {
-            return Ok(false);
-        }
-        self.judge(GuessTarget::AdminToken, given, peer, self.is_token(given))
-    }
-
-    /// Whether this is the admin token. The caller must not reveal the result without
-    /// [`Self::check_token`].
-    pub(crate) fn is_token(&self, given: &str) -> bool {
-        self.token.as_ref().is_some_and(|it| it.matches(given))
-    }
-
-    fn judge(
-        &self,
-        target: GuessTarget,
-        given: &str,
-        peer: SocketAddr,
-        is_right: bool,
-    ) -> Result<bool, Duration> {
-        let (name, secret) = given.split_once(':').unwrap_or((given, ""));
-        let attempt = Attempt::new(target, &[name, secret], is_right);
-        match self.node_guard.judge(peer.ip(), &attempt) {
-            Verdict::Wait(wait) => Err(wait),
-            Verdict::Right | Verdict::Wrong(_) => Ok(is_right),
-        }
-    }
-
-    /// Returns the secret that a bearer token claims to be, and its grant if it is right.
-    fn identify(&self, given: &str, meta_state: &MetaState) -> (GuessTarget, Option<AdminGrant>) {
-        if self.is_token(given) {
-            let grant = AuthMethod::Token.with(AdminRole::Administer);
-            return (GuessTarget::AdminToken, Some(grant));
-        }
-        let (name, secret) = given.split_once(':').unwrap_or_default();
-        let (Some(key), Some(root)) = (AccessKey::find(meta_state, name), &self.root_secret) else {
-            return (GuessTarget::AdminToken, None);
-        };
-        let is_right = MaskedString::new(key.secret(root, name)).matches(secret);
-        let grant = is_right.then(|| AuthMethod::Key(name.into()).with(key.power()));
-        (
-            GuessTarget::Key(RegistrationOwner::new(name, Some(key.born_ms))),
-            grant,
-        )
-    }
-
-    fn grant(
-        &self,
-        credentials: CredentialCheck,
-        headers: &HeaderMap,
-        peer: SocketAddr,
-    ) -> Result<AdminGrant, ApiError> {
-        match credentials {
-            CredentialCheck::Valid(grant) => return Ok(grant),
-            CredentialCheck::Invalid => {
-                return Err(ApiError::Unauthorized {
-                    why: "invalid bearer token: send the admin token, or an access key as NAME:SECRET",
-                });
-            }
-            CredentialCheck::Throttled(wait) => return Err(ApiError::TooManyAttempts { wait }),
-            CredentialCheck::Missing => (),
-        }
-        if is_from_browser(headers) {
-            return Err(ApiError::Forbidden {
-                why: "browser requests need a bearer token for this operation",
+fn grant(
+    policy: &AccessPolicy,
+    credentials: CredentialCheck,
+    headers: &HeaderMap,
+    peer: SocketAddr,
+) -> Result<AdminGrant, ApiError> {
+    match credentials {
+        CredentialCheck::Valid(grant) => return Ok(grant),
+        CredentialCheck::Invalid => {
+            return Err(ApiError::Unauthorized {
+                why: "invalid bearer token: send the admin token, or an access key as NAME:SECRET",
             });
         }
-        if !self.is_trusted(headers, peer) {
-            return Err(self.missing_credentials(self.is_local(headers, peer)));
-        }
-        let method = if self.is_open {
-            AuthMethod::Open
-        } else {
-            AuthMethod::Loopback
-        };
-        Ok(method.with(AdminRole::Administer))
+        CredentialCheck::Throttled(wait) => return Err(ApiError::TooManyAttempts { wait }),
+        CredentialCheck::Missing => (),
     }
-
-    /// Whether a program may make changes without credentials.
-    pub(crate) fn is_trusted(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
-        self.is_open || self.trust_loopback && self.is_local(headers, peer)
+    if is_from_browser(headers) {
+        return Err(ApiError::Forbidden {
+            why: "browser requests need a bearer token for this operation",
+        });
     }
-
-    /// Whether the request originates on this host. One that a local proxy forwarded does not.
-    pub(crate) fn is_local(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
-        let is_forwarded = [FORWARDED, FORWARDED_FOR, REAL_IP]
-            .iter()
-            .any(|name| headers.contains_key(name));
-        let peer = peer.ip().to_canonical();
-        (peer.is_loopback() || self.local_ips.contains(&peer)) && !is_forwarded
+    if !policy.is_trusted(headers, peer) {
+        return Err(missing_credentials(policy, policy.is_local(headers, peer)));
     }
+    let method = if policy.is_open {
+        AuthMethod::Open
+    } else {
+        AuthMethod::Loopback
+    };
+    Ok(method.with(AdminRole::Administer))
+}
 
-    fn missing_credentials(&self, is_local: bool) -> ApiError {
-        match (&self.token, is_local) {
-            (Some(_), true) => ApiError::Unauthorized {
-                why: "authentication required: send a bearer token; local requests need one too unless [admin] trust_loopback = true",
-            },
-            (Some(_), false) => ApiError::Unauthorized {
-                why: "authentication required: send a bearer token",
-            },
-            (None, true) => ApiError::Forbidden {
-                why: "local admin requests are disabled: set [admin] token or [admin] trust_loopback = true on the node",
-            },
-            (None, false) => ApiError::Forbidden {
-                why: "remote admin requests need credentials: set [admin] token on the node, or use an operator certificate or an access key created with --may",
-            },
-        }
-    }
-
-    /// Rejects unknown host names, which defeats DNS rebinding. A request without a host name
-    /// passes, because browsers always send one.
-    pub(crate) fn check_host(&self, head: &RequestHead) -> Result<(), ApiError> {
-        if self.accepts_any_host_name && !is_from_browser(&head.headers) {
-            return Ok(());
-        }
-        let hosts = head.headers.get_all(HOST).iter();
-        let hosts = hosts.map(|host: &HeaderValue| host.to_str().ok());
-        let mut names = hosts.chain(head.uri.host().map(Some));
-        if names.all(|name| name.is_some_and(|name| self.is_own_host_name(name))) {
-            Ok(())
-        } else {
-            Err(ApiError::Misdirected {
-                why: "unknown name in the Host header: use the node's IP address, or add the name to [admin] host_names",
-            })
-        }
-    }
-
-    /// Whether `host`, with or without a port, is a name of this node.
-    fn is_own_host_name(&self, host: &str) -> bool {
-        let name = match host.strip_prefix('[') {
-            Some(bracketed) => bracketed.split(']').next().unwrap_or_default(),
-            None => host.rsplit_once(':').map_or(host, |(name, _)| name),
-        };
-        if host.parse::<IpAddr>().is_ok() || name.parse::<IpAddr>().is_ok() {
-            return true;
-        }
-        let name = name.strip_suffix('.').unwrap_or(name);
-        let own_name = self.host_names.iter().map(String::as_str);
-        own_name
-            .chain(["localhost"])
-            .any(|own_name| own_name.eq_ignore_ascii_case(name))
+fn missing_credentials(policy: &AccessPolicy, is_local: bool) -> ApiError {
+    match (&policy.token, is_local) {
+        (Some(_), true) => ApiError::Unauthorized {
+            why: "authentication required: send a bearer token; local requests need one too unless [admin] trust_loopback = true",
+        },
+        (Some(_), false) => ApiError::Unauthorized {
+            why: "authentication required: send a bearer token",
+        },
+        (None, true) => ApiError::Forbidden {
+            why: "local admin requests are disabled: set [admin] token or [admin] trust_loopback = true on the node",
+        },
+        (None, false) => ApiError::Forbidden {
+            why: "remote admin requests need credentials: set [admin] token on the node, or use an operator certificate or an access key created with --may",
+        },
     }
 }
 
@@ -508,30 +301,6 @@ pub(in crate::admin) fn permission_denied(needs: AdminRole) -> ApiError {
     ApiError::Forbidden { why }
 }
 
-impl fmt::Debug for AccessPolicy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Access")
-            .field("has_token", &self.token.is_some())
-            .field("is_open", &self.is_open)
-            .field("trust_loopback", &self.trust_loopback)
-            .field("host_names", &self.host_names)
-            .finish()
-    }
-}
-
-pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
-}
-
-const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
-
-/// Whether a certificate grants full admin access.
-pub(crate) fn is_operator_certificate(certificate: &PeerCertificate) -> bool {
-    &*certificate.role == OPERATOR
-}
-
 #[cfg(test)]
 mod tests {
     use hyper::Method;
@@ -539,6 +308,7 @@ mod tests {
 
     use super::*;
     use crate::admin::{Role, routes};
+    use crate::config::Config;
 
     const FAR: &str = "10.0.0.9:5000";
     const NEAR: &str = "127.0.0.1:5000";
@@ -557,7 +327,8 @@ mod tests {
         }
         let head = request.body(()).expect("a request").into_parts().0;
         let found = routes::find(Role::Meta, &Method::GET, head.uri.path()).expect("a path");
-        let checked = access.check(
+        let checked = super::check(
+            access,
             found.route,
             &head,
             peer.parse().expect("an address"),
@@ -809,7 +580,7 @@ mod tests {
             let request = request.extension(Arc::new(PeerCertificate { name, role }));
             let head = request.body(()).expect("a request").into_parts().0;
             let peer = FAR.parse().expect("an address");
-            access.check(route, &head, peer, &meta_state).is_ok()
+            super::check(&access, route, &head, peer, &meta_state).is_ok()
         };
         let mut open_to = [0; AdminRole::ALL.len()];
         let routes = [Role::Session, Role::Meta, Role::Data].map(routes::all);

@@ -16,10 +16,10 @@ use serde_json::Value;
 
 use super::access::AdminGrant;
 use crate::admin::Role;
-use crate::admin::params::Params;
-use crate::admin::reply::{ApiError, ChangeResult, ChangeWarnings};
 use crate::admin::routes::Route;
 use crate::config::redaction::{redact, redact_json, redact_value};
+use crate::http::params::Params;
+use crate::http::reply::{ApiError, ChangeResult, ChangeWarnings};
 
 /// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
 const REFUSAL_LOG_LINES: u32 = 30;

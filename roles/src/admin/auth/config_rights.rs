@@ -6,7 +6,7 @@ use rollcall_core::auth::{ANONYMOUS, AccessKey, Pattern, Permission};
 use rollcall_core::meta::MetaState;
 use rollcall_core::meta::config::ConfigKey;
 
-use crate::admin::reply::ApiError;
+use crate::http::reply::ApiError;
 
 const EVERYTHING: &str = "*";
 

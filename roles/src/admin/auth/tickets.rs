@@ -20,8 +20,9 @@ use rollcall_core::meta::MetaState;
 use rollcall_io::host::random_bytes;
 use rollcall_io::http::RequestHead;
 
-use super::access::{AccessPolicy, VerifiedSecret, bearer};
+use super::access::VerifiedSecret;
 use crate::config::MaskedString;
+use crate::http::access::{AccessPolicy, bearer};
 
 /// The cookie's name. Browsers send the cookie only to this host, but to all of its ports.
 const COOKIE_NAME: &str = "rollcall";

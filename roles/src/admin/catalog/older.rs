@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use rollcall_core::model::names::{DataInfoId, NodeId};
 
 use crate::admin::node::AdminNode;
-use crate::admin::params::data_info_id;
 use crate::admin::peer_query::{AdminPeerQuery, ScanFilter, ServiceFilter, Survey};
 use crate::admin::survey::services::ServiceRows;
+use crate::http::params::data_info_id;
 
 use super::context::Context;
 

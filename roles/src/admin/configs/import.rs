@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{invalid, propose};
 use crate::admin::auth::config_rights::ConfigRights;
 use crate::admin::node::AdminNode;
-use crate::admin::reply::ApiError;
+use crate::http::reply::ApiError;
 
 /// What an import does with one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,8 +8,8 @@ use rollcall_io::executor::rt;
 
 use crate::admin::auth::config_rights::ConfigRights;
 use crate::admin::node::{AdminNode, NodePhase};
-use crate::admin::params::Params;
-use crate::admin::reply::ApiError;
+use crate::http::params::Params;
+use crate::http::reply::ApiError;
 
 /// How many entries are examined before other tasks get a turn.
 const SLICE_ENTRIES: usize = 1_000;

@@ -10,9 +10,9 @@ use rollcall_io::http::HttpResponse;
 use super::{PageContext, RenderedPage, figures, message_page, parts, redirect};
 use crate::admin::endpoint::ConsoleAction;
 use crate::admin::peer_query::{ConnectionFilter, Survey};
-use crate::admin::reply::{ApiError, ChangeResult, ChangedService};
 use crate::admin::survey::connections::local_connections;
 use crate::admin::survey::survey_cluster;
+use crate::http::reply::{ApiError, ChangeResult, ChangedService};
 
 impl ConsoleAction {
     fn title(self) -> &'static str {

@@ -13,7 +13,7 @@ use super::{PageContext, figures, link, parts, redirect};
 use crate::admin::configs;
 use crate::admin::configs::search::ConfigSearch;
 use crate::admin::endpoint::{ConfigPage, console_path};
-use crate::admin::reply::ApiError;
+use crate::http::reply::ApiError;
 
 pub(in crate::admin) use editor::save;
 

@@ -9,11 +9,11 @@ use rollcall_core::query::ConnectionRow;
 
 use super::{PageContext, figures, link, parts};
 use crate::admin::endpoint::ConsoleAction;
-use crate::admin::params;
 use crate::admin::peer_query::{ConnectionFilter, Survey, TextMatch};
-use crate::admin::reply::ApiError;
 use crate::admin::survey::connections::local_connections;
 use crate::admin::survey::{FirstRows, survey_cluster};
+use crate::http::params;
+use crate::http::reply::ApiError;
 
 /// The client protocols and their display names.
 const PROTOCOLS: [(&str, &str); 3] = [("bolt1", "Bolt 1"), ("bolt2", "Bolt 2"), ("nacos", "Nacos")];

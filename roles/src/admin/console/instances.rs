@@ -11,7 +11,7 @@ use super::{PageContext, figures, link, parts};
 use crate::admin::api::instances as api;
 use crate::admin::endpoint::console_path::{INSTANCE, LIFT, OFFLINE};
 use crate::admin::overrides::instances_of;
-use crate::admin::reply::ApiError;
+use crate::http::reply::ApiError;
 
 /// The number of metadata entries in a row of the table.
 const METADATA_ENTRIES_MAX: usize = 8;

@@ -5,12 +5,12 @@ use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 
 use super::{PageContext, figures, instances, link, parts, services, timeline};
-use crate::admin::history::utc;
-use crate::admin::params::data_info_id;
 use crate::admin::peer_query::Survey;
-use crate::admin::reply::ApiError;
 use crate::admin::survey::service::{Registrant, ServiceDetail, local_service};
 use crate::admin::survey::survey_cluster;
+use crate::http::params::data_info_id;
+use crate::http::reply::ApiError;
+use crate::http::time::utc;
 
 /// `/console/service?id=`.
 pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {

@@ -8,11 +8,11 @@ use rollcall_core::limits;
 use rollcall_core::model::version::DatumVersion;
 
 use super::{PageContext, figures, link, parts};
-use crate::admin::reply::ApiError;
 use crate::admin::survey::listing::{
     FoundService, ServiceListing, ServiceOrder, ServiceSearch, Totals,
 };
 use crate::admin::survey::services::{HealthCounts, cluster_health};
+use crate::http::reply::ApiError;
 
 const PATH: &str = "/console/services";
 

@@ -5,8 +5,10 @@ use rollcall_core::history::{Change, HistoryEntry, HistoryFilter};
 use rollcall_core::model::names::DataInfoId;
 
 use super::{PageContext, figures, link, parts};
-use crate::admin::history::{self, node_name, utc};
-use crate::admin::reply::ApiError;
+use crate::admin::history::{self, node_name};
+use crate::http::history::parse_filter;
+use crate::http::reply::ApiError;
+use crate::http::time::utc;
 
 pub(super) const PATH: &str = "/console/history";
 /// The rows of the history page.
@@ -28,7 +30,7 @@ const SCOPE: [&str; 2] = ["group", "instanceId"];
 
 /// `/console/history`, with the parameters of `/api/history`.
 pub(super) async fn page(context: &PageContext<'_>) -> Markup {
-    let filter = history::parse_filter(context.params, context.now_ms);
+    let filter = parse_filter(context.params, context.now_ms);
     let results = match filter {
         Ok(filter) => {
             let limit = PAGE_ROWS;

@@ -15,9 +15,9 @@ use crate::admin::endpoint::{AdminChange, ClientAction, Endpoint, PersistentChan
 use crate::admin::gather::find_datum;
 use crate::admin::node::AdminNode;
 use crate::admin::peer_query::{AdminPeerQuery, HistoryQuery};
-use crate::admin::reply::ApiError;
 use crate::admin::routes::Route;
 use crate::config::redaction::redact;
+use crate::http::reply::ApiError;
 
 /// How often the owner is asked whether it has renewed a list.
 const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -9,12 +9,14 @@ use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{ask_all, notes, parse_filter, utc};
+use super::{ask_all, notes};
 use crate::admin::gather::{deadline, for_each};
 use crate::admin::node::AdminNode;
-use crate::admin::params::{Params, canonical};
 use crate::admin::peer_query::HistoryQuery;
-use crate::admin::reply::{self, ApiError};
+use crate::http::history::parse_filter;
+use crate::http::params::{Params, canonical};
+use crate::http::reply::{self, ApiError};
+use crate::http::time::utc;
 
 /// One node's part of the answer.
 #[derive(Default, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use rollcall_core::meta::Switch;
 use super::{Route, change, get, vital};
 use crate::admin::Role;
 use crate::admin::endpoint::{AdminChange, ConfigAction, Endpoint, OverrideAction};
-use crate::admin::reply::Produces;
+use crate::http::reply::Produces;
 
 const fn post(path: &'static str, what: AdminChange) -> Route {
     change(Method::POST, path, what)

@@ -10,7 +10,7 @@ use crate::admin::endpoint::{
     AdminChange, ConfigAction, ConfigPage, ConsoleAction, ConsoleAsset, ConsolePage, Endpoint,
     OverrideAction, PersistentChange, console_path,
 };
-use crate::admin::reply::Produces;
+use crate::http::reply::Produces;
 
 const fn page(path: &'static str, page: ConsolePage) -> Route {
     get(path, Produces::Anything, Endpoint::Console(page))

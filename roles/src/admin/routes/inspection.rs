@@ -5,7 +5,7 @@ use hyper::Method;
 
 use super::{Route, change, get, vital};
 use crate::admin::endpoint::{AdminChange, Endpoint, Listing};
-use crate::admin::reply::Produces;
+use crate::http::reply::Produces;
 
 const fn search(path: &'static str, listing: Listing) -> Route {
     get(path, Produces::Json, Endpoint::Search(listing))

@@ -6,7 +6,7 @@ use rollcall_io::http::Urgency;
 use super::{Route, get};
 use crate::admin::endpoint::Endpoint::Session;
 use crate::admin::endpoint::{AdminChange, Endpoint, NacosMove, NacosView, SessionEndpoint};
-use crate::admin::reply::Produces;
+use crate::http::reply::Produces;
 
 pub(super) static ROUTES: &[Route] = &[
     view("/nacos/v2/core/loader/current", NacosView::Current),

@@ -9,7 +9,7 @@ use crate::admin::endpoint::{
     AdminChange, ClientAction, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint,
     PersistentChange, SessionEndpoint,
 };
-use crate::admin::reply::Produces;
+use crate::http::reply::Produces;
 
 pub(super) static SESSION: &[Route] = &[
     vital(

@@ -7,11 +7,12 @@ use rollcall_io::http::{HttpResponse, RequestHead};
 
 use super::AdminServer;
 use crate::admin::api::ApiCall;
+use crate::admin::auth::access;
 use crate::admin::auth::tickets::{Tickets, is_read_or_same_origin, with_bearer};
 use crate::admin::console::{self, ConsoleUser, PageContext};
-use crate::admin::params::Params;
-use crate::admin::reply::ApiError;
 use crate::admin::{Role, routes};
+use crate::http::params::Params;
+use crate::http::reply::ApiError;
 
 const INVALID_SECRET: &str = "invalid token or access key";
 
@@ -56,7 +57,7 @@ impl AdminServer {
             Ok(console::sign_in_again(&context, &error))
         };
         let secret = form.value("secret").unwrap_or_default();
-        let checked = self.access.check_secret(secret, peer, &self.node.meta());
+        let checked = access::check_secret(&self.access, secret, peer, &self.node.meta());
         if let Err(wait) = checked {
             return retry(ApiError::TooManyAttempts { wait });
         }
@@ -85,7 +86,7 @@ impl AdminServer {
         };
         let head = with_bearer(head, secret).ok_or(invalid)?;
         let overview = routes::find(role, &Method::GET, console::ROOT)?.route;
-        let checked = self.access.check(overview, &head, peer, &self.node.meta());
+        let checked = access::check(&self.access, overview, &head, peer, &self.node.meta());
         checked.map(drop)
     }
 }

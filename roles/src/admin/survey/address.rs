@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use rollcall_core::protocol::instance_text::InstanceAddress;
 
-use crate::admin::params::canonical;
+use crate::http::params::canonical;
 
 /// A parsed search text. All spellings of an IP address or a host name are equal.
 #[derive(Debug, PartialEq, Eq)]

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::{FirstRows, ask};
 use crate::admin::gather::{deadline, for_each};
 use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::params::canonical;
 use crate::admin::peer_query::{ConnectionFilter, Survey, TextMatch};
+use crate::http::params::canonical;
 
 /// The matching connections of one node.
 #[derive(Serialize, Deserialize)]

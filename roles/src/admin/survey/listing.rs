@@ -13,9 +13,9 @@ use super::address::AddressSearch;
 use super::scan::{ClusterScan, ResultBudget, ScanRow};
 use super::services::{ServiceSummary, of_older_node};
 use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::params::Params;
 use crate::admin::peer_query::{RowFilter, ScanTable};
-use crate::admin::reply::ApiError;
+use crate::http::params::Params;
+use crate::http::reply::ApiError;
 
 /// The number of matching providers that are kept for each service.
 const PROVIDERS_MAX: usize = 3;

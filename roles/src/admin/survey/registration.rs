@@ -6,7 +6,7 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::{PublisherRow, RegistrationRow, SharedPublisher};
 use serde::{Deserialize, Serialize};
 
-use crate::admin::params::canonical;
+use crate::http::params::canonical;
 
 /// A publisher, subscriber or watcher. It has no id, because an id is enough to cancel it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::gather::{deadline, find_datum, for_each};
 use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::params::canonical;
+use crate::http::params::canonical;
 
 /// The number of strings shown per publisher.
 const STRINGS_MAX: usize = 4;

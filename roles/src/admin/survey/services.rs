@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::{FirstRows, ask, survey_cluster};
 use crate::admin::gather::{deadline, find_datum, for_each};
 use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::params::data_info_id;
 use crate::admin::peer_query::{ServiceFilter, Survey};
+use crate::http::params::data_info_id;
 
 /// A row of the service list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use rollcall_core::history::AddressFilter;
 use rollcall_core::limits;
 
 use super::SessionArgs;
-use crate::admin::history::parse_time;
+use crate::http::time::parse_time;
 
 /// Selects changes. All options that are given must match.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]

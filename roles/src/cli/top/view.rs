@@ -6,9 +6,9 @@ use rollcall_core::query::contains_ignoring_case;
 use rollcall_core::stats::Stats;
 
 use crate::admin::console::{STAGES, figures};
-use crate::admin::params::data_info_id;
 use crate::admin::{BusyService, NodeLoad};
 use crate::cli::status::{ClusterStatus, NodeStatus, StatusError};
+use crate::http::params::data_info_id;
 
 use super::sample::TopSample;
 

@@ -9,7 +9,7 @@ use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
 use rollcall_core::model::names::{DataInfoId, OwnerTag};
 use rollcall_io::http::RequestHead;
 
-use crate::admin::browser::is_from_browser;
+use crate::http::browser::is_from_browser;
 use crate::runtime::node_guard::NodeGuard;
 use crate::session::permissions::SharedGuard;
 

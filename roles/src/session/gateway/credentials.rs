@@ -11,8 +11,8 @@ use rollcall_io::clock::Clock;
 use rollcall_io::http::RequestHead;
 use rollcall_io::tls::PeerCertificate;
 
-use crate::admin::auth::access::{bearer, is_operator_certificate};
-use crate::admin::browser::is_from_browser;
+use crate::http::access::{bearer, is_operator_certificate};
+use crate::http::browser::is_from_browser;
 
 use super::Gateway;
 use super::connection::GatewayConnection;

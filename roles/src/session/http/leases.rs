@@ -10,7 +10,7 @@ use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
 use super::{bad_request, not_found, success};
-use crate::admin::reply;
+use crate::http::reply;
 use crate::session::gateway::{Gateway, HttpError};
 
 /// Registers a provider, or renews its lease. Its value is the body, or else its name.

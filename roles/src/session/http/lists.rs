@@ -22,7 +22,7 @@ use super::compression::{CompressionCache, ContentEncoding};
 use super::query::{V1Query, header_lines};
 use super::subscription::RequestSubscription;
 use super::unavailable;
-use crate::admin::reply;
+use crate::http::reply;
 use crate::session::gateway::{Endpoints, Gateway, HttpError, ListUpdate};
 
 /// The content type of server-sent events.

@@ -6,7 +6,7 @@ use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::http::HttpResponse;
 
 use super::{bad_request, not_found};
-use crate::admin::{instances_response, parse_override_change};
+use crate::http::instances::{instances_response, parse_override_change};
 use crate::session::gateway::{Gateway, HttpError};
 
 /// Lists the instances of a service, including those that consumers do not receive.

@@ -14,7 +14,7 @@ use rollcall_core::gateway::config::unsupported;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
 
-use crate::admin::reply;
+use crate::http::reply;
 use crate::runtime::messages::{ControlRequest, ControlResponse};
 
 use super::Nacos;

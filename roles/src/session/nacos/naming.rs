@@ -10,7 +10,7 @@ use rollcall_core::protocol::nacos::service_info;
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
-use crate::admin::reply;
+use crate::http::reply;
 use crate::session::gateway::Endpoints;
 
 use super::Nacos;

@@ -11,8 +11,8 @@ use hyper::StatusCode;
 use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 
-use crate::admin::reply;
 use crate::config::redaction::redact_echo;
+use crate::http::reply;
 use crate::session::gateway::HttpError;
 
 /// The v1 code for a heartbeat of an unknown instance. The client then registers it again.

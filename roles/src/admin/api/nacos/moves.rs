@@ -14,9 +14,9 @@ use crate::admin::api::ApiCall;
 use crate::admin::endpoint::NacosMove;
 use crate::admin::gather;
 use crate::admin::node::{AdminNode, ClusterFacts, label};
-use crate::admin::params::{self, Params};
 use crate::admin::peer_query::{AdminPeerQuery, BalanceQuery};
-use crate::admin::reply::{ApiError, text};
+use crate::http::params::{self, Params};
+use crate::http::reply::{ApiError, text};
 use crate::runtime::client_move::{ClientMove, MoveTarget, Redirect};
 
 /// `reloadCurrent`, `reloadClient` and `smartReloadCluster`.

@@ -13,8 +13,8 @@ use crate::admin::configs::record::{self, DEFAULT_GROUP, KINDS};
 use crate::admin::configs::{self, ConfigEdit};
 use crate::admin::console::{PageContext, account_menu, html_response, layout, redirect};
 use crate::admin::endpoint::console_path;
-use crate::admin::params::Params;
-use crate::admin::reply::{self, ApiError, ChangeResult};
+use crate::http::params::Params;
+use crate::http::reply::{self, ApiError, ChangeResult};
 
 /// The fields of the form.
 #[derive(Clone, Copy, Default)]

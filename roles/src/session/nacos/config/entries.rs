@@ -11,7 +11,7 @@ use rollcall_core::meta::config::ConfigEntry;
 use rollcall_io::http::{HttpResponse, http_date};
 use serde_json::{Value, json};
 
-use crate::admin::reply;
+use crate::http::reply;
 use crate::session::nacos::Nacos;
 use crate::session::nacos::http::RoutedRequest;
 use crate::session::nacos::versions::{ApiVersion, NacosHttpResult};

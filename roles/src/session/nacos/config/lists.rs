@@ -13,7 +13,7 @@ use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse, Sink};
 use serde_json::Value;
 
-use crate::admin::reply;
+use crate::http::reply;
 use crate::session::nacos::Nacos;
 use crate::session::nacos::http::{RoutedRequest, malformed};
 use crate::session::nacos::versions::ApiVersion;

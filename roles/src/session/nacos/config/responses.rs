@@ -8,7 +8,7 @@ use rollcall_core::meta::config::{ConfigEntry, ConfigKey};
 use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
-use crate::admin::reply;
+use crate::http::reply;
 use crate::session::nacos::versions::ApiVersion;
 
 /// Text in UTF-8. Content always has this type, so that a browser never runs an HTML entry.

@@ -10,8 +10,8 @@ use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted};
 use serde_json::{Value, json};
 
-use crate::admin::reply;
 use crate::config::redaction::redact_echo;
+use crate::http::reply;
 use crate::runtime::messages::catalog::{CatalogBody, ToolErrorCode};
 
 /// What surrounds the data of a response.

@@ -6,12 +6,10 @@ use std::time::Duration;
 use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, StatusCode};
 use rollcall_core::gateway::{Refusal, RefusalKind};
-use rollcall_core::meta::MetaRefusal;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted};
 use serde::Serialize;
 
-use super::node::{ProposalError, QueryError};
 use crate::config::redaction::{redact, redact_echo};
 
 pub(crate) const JSON: &str = "application/json";
@@ -42,17 +40,17 @@ impl Produces {
 
 /// The format of `Result` and `CommonResponse` in SOFARegistry 5.4.2.
 #[derive(Serialize)]
-pub(super) struct CommonResponse<'a> {
-    pub(super) success: bool,
-    pub(super) message: Option<&'a str>,
+pub(crate) struct CommonResponse<'a> {
+    pub(crate) success: bool,
+    pub(crate) message: Option<&'a str>,
 }
 
 /// The format of `GenericResponse` in SOFARegistry 6.x.
 #[derive(Serialize)]
-pub(super) struct GenericResponse<'a, T> {
-    pub(super) success: bool,
-    pub(super) message: Option<&'a str>,
-    pub(super) data: T,
+pub(crate) struct GenericResponse<'a, T> {
+    pub(crate) success: bool,
+    pub(crate) message: Option<&'a str>,
+    pub(crate) data: T,
 }
 
 /// Why a request failed.
@@ -115,7 +113,7 @@ impl ApiError {
         }
     }
 
-    pub(super) fn into_response(self) -> HttpResponse {
+    pub(crate) fn into_response(self) -> HttpResponse {
         let message = redact_echo(&self.to_string());
         let outcome = CommonResponse {
             success: false,
@@ -139,7 +137,7 @@ impl ApiError {
     }
 
     /// The response to an OPTIONS request: 204 with the allowed methods if the path exists.
-    pub(super) fn into_options(self) -> HttpResponse {
+    pub(crate) fn into_options(self) -> HttpResponse {
         let path_exists = matches!(self, Self::MethodNotAllowed { .. });
         let mut response = self.into_response();
         if path_exists {
@@ -148,14 +146,6 @@ impl ApiError {
             response.headers_mut().remove(CONTENT_TYPE);
         }
         response
-    }
-}
-
-impl From<QueryError> for ApiError {
-    fn from(error: QueryError) -> Self {
-        Self::Unavailable {
-            why: error.to_string(),
-        }
     }
 }
 
@@ -212,7 +202,7 @@ pub(crate) fn json_with(status: StatusCode, value: &impl Serialize) -> HttpRespo
 }
 
 /// `{"success":true,"message":null}`: the response to a successful change on the meta port.
-pub(super) fn success() -> HttpResponse {
+pub(crate) fn success() -> HttpResponse {
     json(&CommonResponse {
         success: true,
         message: None,
@@ -220,7 +210,7 @@ pub(super) fn success() -> HttpResponse {
 }
 
 /// The response to a valid but refused request: status 200, as in SOFARegistry, with the reason.
-pub(super) fn refused(why: &str) -> HttpResponse {
+pub(crate) fn refused(why: &str) -> HttpResponse {
     let why = redact(why);
     let outcome = CommonResponse {
         success: false,
@@ -248,33 +238,14 @@ pub(crate) struct ChangeWarnings(pub(crate) Vec<String>);
 pub(crate) struct ChangedService(pub(crate) DataInfoId);
 
 /// Attaches the result for the audit log and the console. It is not sent to the client.
-pub(super) fn with_result(mut response: HttpResponse, result: ChangeResult) -> HttpResponse {
+pub(crate) fn with_result(mut response: HttpResponse, result: ChangeResult) -> HttpResponse {
     response.extensions_mut().insert(result);
     response
 }
 
-/// Splits the result of a proposal: a refusal becomes a normal response, and any other failure an
-/// error.
-pub(super) fn split_refusal<T>(
-    result: Result<T, ProposalError>,
-) -> Result<Result<T, MetaRefusal>, ApiError> {
-    match result {
-        Ok(applied) => Ok(Ok(applied)),
-        Err(ProposalError::Refused(refusal)) => Ok(Err(refusal)),
-        Err(ProposalError::Oversized(why)) => Err(ApiError::Invalid {
-            why: why.to_string(),
-        }),
-        Err(ProposalError::NotStored(why)) => Err(ApiError::Unavailable { why }),
-        Err(ProposalError::NotCommitted(why)) => Err(ApiError::Unavailable {
-            why: why.to_string(),
-        }),
-        Err(ProposalError::NoResponse(error)) => Err(error.into()),
-    }
-}
-
 /// Checks that the client accepts the route's content type. Without an `Accept` header it accepts
 /// all.
-pub(super) fn check_accept(headers: &HeaderMap, produces: Produces) -> Result<(), ApiError> {
+pub(crate) fn check_accept(headers: &HeaderMap, produces: Produces) -> Result<(), ApiError> {
     let types = produces.types();
     let is_accepted = |header: &HeaderValue| {
         let text = header.to_str().unwrap_or("*/*");
@@ -292,7 +263,7 @@ pub(super) fn check_accept(headers: &HeaderMap, produces: Produces) -> Result<()
 }
 
 /// Whether the client does not accept JSON.
-pub(super) fn wants_text(headers: &HeaderMap) -> bool {
+pub(crate) fn wants_text(headers: &HeaderMap) -> bool {
     check_accept(headers, Produces::Json).is_err()
 }
 
@@ -313,7 +284,7 @@ fn range_covers(range: &str, media_type: &str) -> bool {
 }
 
 /// Checks the request's `Content-Type`. A request without one passes.
-pub(super) fn check_type(headers: &HeaderMap, expected: &'static str) -> Result<(), ApiError> {
+pub(crate) fn check_type(headers: &HeaderMap, expected: &'static str) -> Result<(), ApiError> {
     let Some(given) = headers.get(CONTENT_TYPE) else {
         return Ok(());
     };

@@ -9,7 +9,7 @@ use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::protocol::http::{ParameterError, Parameters, parameters};
 use serde_json::Value;
 
-use super::reply::{ApiError, check_type};
+use crate::http::reply::{ApiError, check_type};
 
 /// Decoded parameter names and values.
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ impl Params {
     }
 
     /// The first value of a parameter, unmodified.
-    pub(super) fn raw(&self, name: &str) -> Option<&str> {
+    pub(crate) fn raw(&self, name: &str) -> Option<&str> {
         self.0.first(name)
     }
 
@@ -111,7 +111,7 @@ pub(crate) fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId,
 }
 
 /// Parses a connection id: `ip:port` or, as in SOFARegistry 6.x, `ip:port_sessionIp:port`.
-pub(super) fn connection(name: &'static str, text: &str) -> Result<SocketAddr, ApiError> {
+pub(crate) fn connection(name: &'static str, text: &str) -> Result<SocketAddr, ApiError> {
     let client = text.split('_').next().unwrap_or_default();
     let parsed = client.parse::<SocketAddr>().map(canonical);
     parsed.map_err(|_| ApiError::Parameter {
@@ -121,12 +121,12 @@ pub(super) fn connection(name: &'static str, text: &str) -> Result<SocketAddr, A
 }
 
 /// Converts an IPv4-mapped IPv6 address to IPv4.
-pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
+pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
 /// Parses an IP address.
-pub(super) fn ip(name: &'static str, text: &str) -> Result<IpAddr, ApiError> {
+pub(crate) fn ip(name: &'static str, text: &str) -> Result<IpAddr, ApiError> {
     let parsed = text.trim().parse::<IpAddr>();
     parsed
         .map(|ip| ip.to_canonical())
@@ -137,7 +137,7 @@ pub(super) fn ip(name: &'static str, text: &str) -> Result<IpAddr, ApiError> {
 }
 
 /// Parses IP addresses separated by semicolons or commas.
-pub(super) fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, ApiError> {
+pub(crate) fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, ApiError> {
     let parts = text
         .split([';', ','])
         .filter(|part| !part.trim().is_empty());
@@ -147,7 +147,7 @@ pub(super) fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, ApiErro
 
 /// Parses an application name. An empty name is an error, so that it cannot select all clients at
 /// an address by accident.
-pub(super) fn app(name: &'static str, text: &str) -> Result<Name, ApiError> {
+pub(crate) fn app(name: &'static str, text: &str) -> Result<Name, ApiError> {
     let invalid = |why: String| Err(ApiError::Parameter { name, why });
     match text.trim() {
         "" => {
@@ -165,7 +165,7 @@ pub(super) fn app(name: &'static str, text: &str) -> Result<Name, ApiError> {
 }
 
 /// Checks the limit on addresses per request.
-pub(super) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, ApiError> {
+pub(crate) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, ApiError> {
     let limit = limits::HTTP_ADDRESSES_MAX;
     if items.len() > limit {
         Err(ApiError::Parameter {
@@ -178,7 +178,7 @@ pub(super) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, Ap
 }
 
 /// Parses the body as JSON.
-pub(super) fn json_body(headers: &HeaderMap, body: &[u8]) -> Result<Value, ApiError> {
+pub(crate) fn json_body(headers: &HeaderMap, body: &[u8]) -> Result<Value, ApiError> {
     check_type(headers, super::reply::JSON)?;
     serde_json::from_slice(body).map_err(|error| ApiError::Body {
         why: format!("is not JSON: {error}"),

@@ -1,0 +1,255 @@
+//! Decides which HTTP requests are trusted, and which host names this node accepts.
+//!
+//! Without a configured token, requests from this host may make changes. With one, all requests
+//! need it by default, because behind a sidecar, port-forward or proxy every request comes from
+//! this host.
+//!
+//! A browser request is never trusted without a token. Any web page can trigger one, even under its
+//! own host name after pointing that name at this node (DNS rebinding).
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::HeaderMap;
+use hyper::header::{AUTHORIZATION, FORWARDED, HOST, HeaderName, HeaderValue};
+use rollcall_core::auth::{AccessKey, AccessKeys};
+use rollcall_core::cluster::link::Secret;
+use rollcall_core::gateway::{Attempt, GuessTarget, Verdict};
+use rollcall_core::meta::MetaState;
+use rollcall_io::http::RequestHead;
+use rollcall_io::tls::PeerCertificate;
+
+use super::browser::is_from_browser;
+use super::reply::ApiError;
+use crate::config::{Config, MaskedString, TlsMode};
+use crate::runtime::node_guard::NodeGuard;
+
+/// The certificate role that grants full admin access.
+const OPERATOR: &str = "operator";
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+
+/// The access policy of the admin server. The client ports apply parts of it.
+#[derive(Clone)]
+pub struct AccessPolicy {
+    /// The admin bearer token.
+    pub token: Option<MaskedString>,
+    /// Whether any program may make changes without a token.
+    pub is_open: bool,
+    /// Whether programs on this host may make changes without a token.
+    pub trust_loopback: bool,
+    /// This host's addresses other than loopback. The kernel drops remote packets that claim one as
+    /// their source.
+    pub local_ips: Vec<IpAddr>,
+    /// The host names that requests may use, in lower case. IP addresses and `localhost` are always
+    /// accepted.
+    pub host_names: Vec<String>,
+    /// Whether programs other than browsers may use any host name, as `allow_unauthenticated_admin = true` promises.
+    pub accepts_any_host_name: bool,
+    /// The secret from which the secrets of access keys are derived.
+    pub root_secret: Option<Secret>,
+    /// Whether reading anything beyond the vital routes needs credentials even while no access key
+    /// exists.
+    pub requires_keys: bool,
+    /// Whether unauthenticated remote clients may use the client API on the session port.
+    pub allows_remote_clients: bool,
+    /// Whether the Nacos ports or the admin ports require TLS.
+    pub requires_tls_for_http: bool,
+    /// Whether the Bolt port requires TLS.
+    pub requires_tls_for_bolt: bool,
+    /// The throttle and the refusal counters, shared by all copies of this policy.
+    pub(crate) node_guard: Arc<NodeGuard>,
+}
+
+impl Default for AccessPolicy {
+    fn default() -> Self {
+        Self {
+            token: None,
+            is_open: false,
+            trust_loopback: true,
+            local_ips: Vec::new(),
+            host_names: Vec::new(),
+            accepts_any_host_name: false,
+            root_secret: None,
+            requires_keys: false,
+            allows_remote_clients: true,
+            requires_tls_for_http: false,
+            requires_tls_for_bolt: false,
+            node_guard: Arc::default(),
+        }
+    }
+}
+
+impl AccessPolicy {
+    /// The policy that `config` describes.
+    pub fn from_config(config: &Config) -> Self {
+        let (admin, tls) = (&config.admin, &config.tls);
+        let listened = [config.session.http, config.meta.http, config.data.http];
+        let advertised = config.node.advertise.iter();
+        let advertised = advertised.map(|advertise| advertise.host().to_ascii_lowercase());
+        Self {
+            token: admin.token.clone(),
+            is_open: config.open_admin_setting().is_some(),
+            trust_loopback: admin.trust_loopback,
+            local_ips: listened.map(|it| it.first().ip().to_canonical()).to_vec(),
+            host_names: advertised.chain(admin.host_names.clone()).collect(),
+            accepts_any_host_name: admin.allow_unauthenticated_admin == Some(true),
+            root_secret: None,
+            requires_keys: config.access.requires_keys(),
+            allows_remote_clients: config.allows_remote_http_clients(),
+            requires_tls_for_http: [tls.nacos, tls.http].contains(&TlsMode::Require),
+            requires_tls_for_bolt: tls.bolt == TlsMode::Require,
+            node_guard: Arc::default(),
+        }
+    }
+
+    /// Sets the secret from which the secrets of access keys are derived.
+    pub(crate) fn with_root(mut self, root_secret: Option<Secret>) -> Self {
+        self.root_secret = root_secret;
+        self
+    }
+
+    /// The access keys of a node that has loaded none.
+    pub(crate) fn empty_keys(&self) -> AccessKeys {
+        if self.requires_keys {
+            AccessKeys::required(self.root_secret.clone())
+        } else {
+            AccessKeys::new(self.root_secret.clone())
+        }
+    }
+
+    /// Checks that a client may reach the client API, which then checks its access key.
+    pub(crate) fn check_client(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+        meta_state: &MetaState,
+    ) -> Result<(), ApiError> {
+        if is_from_browser(&head.headers) {
+            self.check_host(head)?;
+        }
+        let is_allowed = self.allows_remote_clients || AccessKey::any_exists(meta_state);
+        if is_allowed || self.is_local(&head.headers, peer) {
+            Ok(())
+        } else {
+            Err(ApiError::Forbidden {
+                why: "clients on other hosts are not allowed: create an access key (`rollcall access add-key`), or add \"nacos\" to [access] open",
+            })
+        }
+    }
+
+    /// Whether a request to the `/v1` API needs TLS. That API has no setting of its own, and offers
+    /// what the other ports offer. If only Bolt requires TLS, programs on this host are exempt.
+    pub(crate) fn requires_tls_for_v1(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+        self.requires_tls_for_http || self.requires_tls_for_bolt && !self.is_local(headers, peer)
+    }
+
+    /// Checks a bearer token that names no key, like [`Self::judge`]. It is not a guess if
+    /// the node has no secret at all.
+    pub(crate) fn check_token(
+        &self,
+        given: &str,
+        peer: SocketAddr,
+        needs_key: bool,
+    ) -> Result<bool, Duration> {
+        if self.token.is_none() && !needs_key {
+            return Ok(false);
+        }
+        self.judge(GuessTarget::AdminToken, given, peer, self.is_token(given))
+    }
+
+    /// Whether this is the admin token. The caller must not reveal the result without
+    /// [`Self::check_token`].
+    pub(crate) fn is_token(&self, given: &str) -> bool {
+        self.token.as_ref().is_some_and(|it| it.matches(given))
+    }
+
+    /// Counts an attempt in the throttle of wrong secrets, and returns `is_right`. The error is how
+    /// long the address must wait.
+    pub(crate) fn judge(
+        &self,
+        target: GuessTarget,
+        given: &str,
+        peer: SocketAddr,
+        is_right: bool,
+    ) -> Result<bool, Duration> {
+        let (name, secret) = given.split_once(':').unwrap_or((given, ""));
+        let attempt = Attempt::new(target, &[name, secret], is_right);
+        match self.node_guard.judge(peer.ip(), &attempt) {
+            Verdict::Wait(wait) => Err(wait),
+            Verdict::Right | Verdict::Wrong(_) => Ok(is_right),
+        }
+    }
+
+    /// Whether a program may make changes without credentials.
+    pub(crate) fn is_trusted(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+        self.is_open || self.trust_loopback && self.is_local(headers, peer)
+    }
+
+    /// Whether the request originates on this host. One that a local proxy forwarded does not.
+    pub(crate) fn is_local(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+        let is_forwarded = [FORWARDED, FORWARDED_FOR, REAL_IP]
+            .iter()
+            .any(|name| headers.contains_key(name));
+        let peer = peer.ip().to_canonical();
+        (peer.is_loopback() || self.local_ips.contains(&peer)) && !is_forwarded
+    }
+
+    /// Rejects unknown host names, which defeats DNS rebinding. A request without a host name
+    /// passes, because browsers always send one.
+    pub(crate) fn check_host(&self, head: &RequestHead) -> Result<(), ApiError> {
+        if self.accepts_any_host_name && !is_from_browser(&head.headers) {
+            return Ok(());
+        }
+        let hosts = head.headers.get_all(HOST).iter();
+        let hosts = hosts.map(|host: &HeaderValue| host.to_str().ok());
+        let mut names = hosts.chain(head.uri.host().map(Some));
+        if names.all(|name| name.is_some_and(|name| self.is_own_host_name(name))) {
+            Ok(())
+        } else {
+            Err(ApiError::Misdirected {
+                why: "unknown name in the Host header: use the node's IP address, or add the name to [admin] host_names",
+            })
+        }
+    }
+
+    /// Whether `host`, with or without a port, is a name of this node.
+    fn is_own_host_name(&self, host: &str) -> bool {
+        let name = match host.strip_prefix('[') {
+            Some(bracketed) => bracketed.split(']').next().unwrap_or_default(),
+            None => host.rsplit_once(':').map_or(host, |(name, _)| name),
+        };
+        if host.parse::<IpAddr>().is_ok() || name.parse::<IpAddr>().is_ok() {
+            return true;
+        }
+        let name = name.strip_suffix('.').unwrap_or(name);
+        let own_name = self.host_names.iter().map(String::as_str);
+        own_name
+            .chain(["localhost"])
+            .any(|own_name| own_name.eq_ignore_ascii_case(name))
+    }
+}
+
+impl fmt::Debug for AccessPolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Access")
+            .field("has_token", &self.token.is_some())
+            .field("is_open", &self.is_open)
+            .field("trust_loopback", &self.trust_loopback)
+            .field("host_names", &self.host_names)
+            .finish()
+    }
+}
+
+pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+/// Whether a certificate grants full admin access.
+pub(crate) fn is_operator_certificate(certificate: &PeerCertificate) -> bool {
+    &*certificate.role == OPERATOR
+}
