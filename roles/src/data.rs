@@ -1,5 +1,4 @@
-//! The data role outside its state machine: journal recovery and the clock check at startup.
+//! The data role outside its state machine: journal recovery and the history files.
 
-pub(crate) mod clock;
 pub(crate) mod history;
 pub(crate) mod recovery;

@@ -28,6 +28,8 @@ pub mod config;
 
 use std::sync::OnceLock;
 
+use crate::runtime::release::Release;
+
 // The old paths of internal modules.
 #[doc(hidden)]
 pub use {
@@ -50,7 +52,15 @@ pub fn version() -> &'static str {
         } else {
             "release"
         };
-        let release = runtime::release::Release::current();
+        let release = release();
         format!("{release} ({OS} {ARCH}, {kind})")
     })
+}
+
+/// The release of this process. Only this crate knows the commit, so a commit rebuilds no other.
+fn release() -> Release<'static> {
+    Release {
+        version: env!("CARGO_PKG_VERSION"),
+        commit: Some(env!("ROLLCALL_BUILT_FROM")).filter(|it| !it.is_empty()),
+    }
 }

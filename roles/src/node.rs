@@ -2,6 +2,7 @@
 //! a signal.
 
 mod admin_settings;
+mod clock;
 pub(crate) mod control;
 mod core_client;
 mod cores;
@@ -40,7 +41,6 @@ use rollcall_io::tls::{LinkTls, PortTls, TlsClientFiles};
 use crate::admin::console;
 use crate::admin::{self, AdminServer, Role};
 use crate::config::{Config, Cores, JournalMode};
-use crate::data::clock;
 use crate::data::history::HistoryStore;
 use crate::data::recovery::{Journals, RecoveryError};
 use crate::http::access::AccessPolicy;

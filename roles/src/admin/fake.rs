@@ -29,6 +29,7 @@ use super::node::{
     Pending, ProposalError, ProposalOutcome, QueryError, Roles,
 };
 use super::peer_query::AdminPeerQuery;
+use crate::runtime::release::Release;
 
 /// Rows of one core.
 #[derive(Default)]
@@ -136,6 +137,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         is_isolated: false,
         warnings: [].into(),
         runtime: "io_uring",
+        release: Release::parse(env!("CARGO_PKG_VERSION")),
         preference: DiscoveryPreference::Normal,
         peers: Vec::new(),
         raft: None,

@@ -288,6 +288,7 @@ mod tests {
 
     use super::*;
     use crate::admin::{DiscoveryPreference, Roles};
+    use crate::runtime::release::Release;
 
     pub(super) fn facts() -> NodeFacts {
         NodeFacts {
@@ -306,6 +307,7 @@ mod tests {
             is_isolated: false,
             warnings: [].into(),
             runtime: "io_uring",
+            release: Release::parse(env!("CARGO_PKG_VERSION")),
             preference: DiscoveryPreference::default(),
             peers: Vec::new(),
             raft: None,

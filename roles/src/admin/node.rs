@@ -27,6 +27,7 @@ use crate::data::history::HistoryStore;
 use crate::http::reply::ApiError;
 use crate::meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
 use crate::runtime::client_move::ClientMove;
+use crate::runtime::release::Release;
 
 /// A boxed future. It borrows nothing, so a response can be produced while it is being sent.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -157,6 +158,8 @@ pub struct NodeFacts {
     pub warnings: Arc<[String]>,
     /// The I/O runtime in use: `io_uring` or `epoll`.
     pub runtime: &'static str,
+    /// The version and commit of this process.
+    pub(crate) release: Release<'static>,
     /// The node's preference for new clients.
     pub preference: DiscoveryPreference,
     /// The other nodes of the cluster.

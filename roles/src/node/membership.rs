@@ -43,7 +43,6 @@ use crate::config::{Config, NodeConfig};
 use crate::meta::dialer::MetaDialer;
 use crate::meta::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
 use crate::node::cores::Recovered;
-use crate::runtime::release::Release;
 
 pub(crate) use local_node::LocalNode;
 pub(crate) use member::ClusterMember;
@@ -218,7 +217,7 @@ impl ClusterSetup {
             zone: self.node.zone.into(),
             weight: self.weight,
             version: NodeRecord::version_with_domain(
-                &Release::current().to_string(),
+                &crate::release().to_string(),
                 &self.node.failure_domain,
             ),
             has_previous_data: self.recovered.has_previous_data,

@@ -14,14 +14,6 @@ pub(crate) struct Release<'a> {
 }
 
 impl<'a> Release<'a> {
-    /// The release of this process.
-    pub(crate) fn current() -> Self {
-        Self {
-            version: env!("CARGO_PKG_VERSION"),
-            commit: Some(env!("ROLLCALL_BUILT_FROM")).filter(|it| !it.is_empty()),
-        }
-    }
-
     /// Reads the form that `Display` writes.
     pub(crate) fn parse(text: &'a str) -> Self {
         let (version, commit) = text.split_once('+').unzip();

@@ -40,7 +40,7 @@ pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
     };
     let Some(cluster) = node.cluster() else {
         let (counts, faults) = (gather::counts(node).await.ok(), faults_of(None, &[]));
-        let release = Release::current();
+        let release = facts.release;
         let standalone = json!({
             "cluster": null, "ready": is_ready, "troubles": troubles, "healthy": faults.is_empty(), "faults": faults,
             "runtime": facts.runtime, "warnings": &*facts.warnings,

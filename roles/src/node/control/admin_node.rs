@@ -257,6 +257,7 @@ pub(crate) fn initial_facts(
         is_isolated: false,
         warnings: config.warnings().into(),
         runtime: executor::runtime_name(),
+        release: crate::release(),
         peers: Vec::new(),
         raft: None,
         cluster,
