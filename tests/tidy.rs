@@ -34,10 +34,35 @@ const LEFT_BY_TOOLS: [&str; 6] = [
     ".git",
 ];
 /// Which crates of ours a crate may import.
-const IMPORTS: [(&str, &[&str]); 4] = [
+const IMPORTS: [(&str, &[&str]); 8] = [
     ("core", &[]),
     ("io", &["rollcall-core"]),
-    ("roles", &["rollcall-core", "rollcall-io"]),
+    ("roles/base", &["rollcall-core", "rollcall-io"]),
+    ("roles/meta", &["rollcall-core", "rollcall-io"]),
+    (
+        "roles/session",
+        &["rollcall-core", "rollcall-io", "rollcall-base"],
+    ),
+    (
+        "roles/admin",
+        &[
+            "rollcall-core",
+            "rollcall-io",
+            "rollcall-base",
+            "rollcall-meta",
+        ],
+    ),
+    (
+        "roles",
+        &[
+            "rollcall-core",
+            "rollcall-io",
+            "rollcall-base",
+            "rollcall-meta",
+            "rollcall-session",
+            "rollcall-admin",
+        ],
+    ),
     ("roles/client", &["rollcall-core"]),
 ];
 /// The only way to keep a unit test out of the default tier. A feature would compile its crate, and the server, a second time.
@@ -56,6 +81,16 @@ const EVERYWHERE: &[&str] = &[""];
 const WITHOUT_RINGS: &[&str] = &["core/", "roles/", "tests/"];
 /// What becomes the program; its unit tests may do what is banned from it.
 const OURS: &[&str] = &["core/", "io/", "roles/"];
+/// The sources of the `rollcall` binary.
+const SERVER: &[&str] = &[
+    "core/src/",
+    "io/src/",
+    "roles/base/src/",
+    "roles/meta/src/",
+    "roles/session/src/",
+    "roles/admin/src/",
+    "roles/src/",
+];
 /// The commands, which print text that clients and peers chose.
 const COMMANDS: &[&str] = &["roles/src/cli", "roles/src/main.rs"];
 /// A text, the folders in whose files it must not stand, and what to do instead.
@@ -157,10 +192,7 @@ fn nothing_banned_is_used() {
 
 #[test]
 fn only_the_runtime_module_names_a_runtime() {
-    let runtimes: [(&str, &[&str]); 2] = [
-        ("glommio::", EVERYWHERE),
-        ("tokio::", &["core/", "roles/src/", "io/"]),
-    ];
+    let runtimes: [(&str, &[&str]); 2] = [("glommio::", EVERYWHERE), ("tokio::", SERVER)];
     let mut faults = Vec::new();
     for source in rust_sources() {
         for (runtime, folders) in runtimes {
@@ -180,7 +212,7 @@ fn only_the_runtime_module_names_a_runtime() {
 fn every_ignored_test_runs_in_the_system_tier() {
     let mut faults = Vec::new();
     for source in rust_sources() {
-        let is_unit_test = source.is_in(&["core/src/", "io/src/", "roles/src/"]);
+        let is_unit_test = source.is_in(SERVER);
         let ignored = source.lines().filter(|(_, line)| line.contains("#[ignore"));
         for (number, line) in ignored {
             if !(is_unit_test && line.trim_start().starts_with(SYSTEM_TIER)) {

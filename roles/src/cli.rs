@@ -5,6 +5,7 @@ pub mod args;
 pub mod backup;
 pub mod certificates;
 pub mod check_config;
+pub mod client;
 pub mod completion;
 mod configs;
 pub mod connect;

@@ -1,8 +1,8 @@
 //! The Rollcall server and command line. This crate connects the state machines of `rollcall-core`
 //! to the sockets and files of `rollcall-io`.
 //!
-//! Start with [`node`], which starts a node and runs the event loop of each core. The modules are
-//! declared from the top down: each imports only those after it.
+//! Start with [`node`], which starts a node and runs the event loop of each core. The roles that it
+//! joins are separate crates: [`session`], [`admin`] and [`meta`].
 //!
 //! # Stability
 //!
@@ -13,22 +13,29 @@
 #![forbid(unsafe_code)]
 
 pub mod cli;
-
 pub mod node;
-
-pub mod session;
-
-pub mod admin;
-mod data;
-mod http;
-pub mod meta;
-pub mod runtime;
-
-pub mod config;
 
 use std::sync::OnceLock;
 
-use crate::runtime::release::Release;
+use rollcall_base::runtime::release::Release;
+
+pub use rollcall_admin as admin;
+pub use rollcall_base::config;
+pub use rollcall_meta as meta;
+pub use rollcall_session as session;
+
+/// Process-wide services.
+pub mod runtime {
+    pub use rollcall_base::runtime::{exit, host, log, systemd};
+
+    /// The old path of the client that commands use.
+    #[doc(hidden)]
+    pub mod admin_client {
+        pub use rollcall_base::runtime::admin_client::Error;
+
+        pub use crate::cli::client::CommandClient as AdminClient;
+    }
+}
 
 // The old paths of internal modules.
 #[doc(hidden)]

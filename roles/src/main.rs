@@ -11,15 +11,15 @@ use rollcall::cli::args::{
     MetaSubcommand, MovesAction, SessionArgs, TlsCommand, manual,
 };
 use rollcall::cli::certificates::{CertificateFolder, CertificateKind};
+use rollcall::cli::client::CommandClient;
 use rollcall::cli::connect::{self, Listener, load};
 use rollcall::cli::error::Error;
 use rollcall::cli::output::{Output, report};
 use rollcall::cli::shell::{self, Nodes};
 use rollcall::cli::{backup, check_config, completion, demo, journal, sofaregistry, status, top};
 use rollcall::node;
-use rollcall::runtime::admin_client::AdminClient;
-use rollcall::runtime::exit::Exit;
-use rollcall::runtime::{host, log};
+use rollcall_base::runtime::exit::Exit;
+use rollcall_base::runtime::{host, log};
 use rollcall_io::allocator::SmallPages;
 use tikv_jemallocator::Jemalloc;
 
@@ -142,7 +142,7 @@ fn write_manual(directory: Option<&Path>) -> Result<(), Error> {
     Ok(())
 }
 
-fn drain(admin: &AdminClient, node: &str, cancel: bool) -> Result<(), Error> {
+fn drain(admin: &CommandClient, node: &str, cancel: bool) -> Result<(), Error> {
     if cancel {
         print(admin.undrain(node)?)
     } else {
@@ -162,7 +162,7 @@ fn inspect_journal(directory: &Path, verify: bool, json: bool) -> Result<(), Err
     }
 }
 
-fn show_status(admin: &AdminClient, json: bool, timeout: Option<Duration>) -> Result<(), Error> {
+fn show_status(admin: &CommandClient, json: bool, timeout: Option<Duration>) -> Result<(), Error> {
     let status = match timeout {
         Some(timeout) => {
             admin.wait_until_stable(timeout, |why| report(&format!("waiting: {why}")))?
@@ -260,11 +260,11 @@ fn change_meta(flags: Flags, subcommand: MetaSubcommand) -> Result<Output, Error
     })
 }
 
-fn open(flags: Flags, admin: AdminArgs) -> Result<AdminClient, Error> {
+fn open(flags: Flags, admin: AdminArgs) -> Result<CommandClient, Error> {
     connect::open(flags, &admin.http, Listener::Meta)
 }
 
-fn open_session(flags: Flags, node: SessionArgs) -> Result<AdminClient, Error> {
+fn open_session(flags: Flags, node: SessionArgs) -> Result<CommandClient, Error> {
     connect::open(flags, &node.http, Listener::Session)
 }
 

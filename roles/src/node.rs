@@ -20,6 +20,19 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_admin::console;
+use rollcall_admin::{self as admin, AdminServer, Role};
+use rollcall_base::config::{Config, Cores, JournalMode};
+use rollcall_base::data::history::HistoryStore;
+use rollcall_base::data::recovery::{Journals, RecoveryError};
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::http::is_v1_path;
+use rollcall_base::runtime::exit::Exit;
+use rollcall_base::runtime::host;
+use rollcall_base::runtime::keys;
+use rollcall_base::runtime::memory_shares::MemoryShares;
+use rollcall_base::runtime::messages::MeshMessage;
+use rollcall_base::runtime::tls::NodeTls;
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
@@ -37,26 +50,13 @@ use rollcall_io::mesh::{self, Mesh};
 use rollcall_io::net::{Admission, ConnectionLimits, NetOptions, TransportKind};
 use rollcall_io::signal;
 use rollcall_io::tls::{LinkTls, PortTls, TlsClientFiles};
+use rollcall_meta::store::SettingsStore;
+use rollcall_session::apis::ApiOptions;
+use rollcall_session::bolt::ClientHandler;
+use rollcall_session::bolt::cancel::CancelPolicy;
+use rollcall_session::connections::ConnectionLog;
+use rollcall_session::dns;
 
-use crate::admin::console;
-use crate::admin::{self, AdminServer, Role};
-use crate::config::{Config, Cores, JournalMode};
-use crate::data::history::HistoryStore;
-use crate::data::recovery::{Journals, RecoveryError};
-use crate::http::access::AccessPolicy;
-use crate::http::is_v1_path;
-use crate::meta::store::SettingsStore;
-use crate::runtime::exit::Exit;
-use crate::runtime::host;
-use crate::runtime::keys;
-use crate::runtime::memory_shares::MemoryShares;
-use crate::runtime::messages::MeshMessage;
-use crate::runtime::tls::NodeTls;
-use crate::session::apis::ApiOptions;
-use crate::session::bolt::ClientHandler;
-use crate::session::bolt::cancel::CancelPolicy;
-use crate::session::connections::ConnectionLog;
-use crate::session::dns;
 use admin_settings::AdminSettings;
 use control::Control;
 use core_client::CoreClient;
@@ -440,7 +440,7 @@ fn connection_limits(config: &Config) -> ConnectionLimits {
 /// Everything that the control executor needs to serve.
 struct ControlInputs {
     gates: StartGate,
-    facts: crate::admin::NodeFacts,
+    facts: rollcall_admin::NodeFacts,
     config: Config,
     bolt: Vec<SocketAddr>,
     other_listeners: Vec<(&'static str, SocketAddr)>,
@@ -539,7 +539,7 @@ fn serve_http(
     http: Vec<(Role, Vec<HttpListener>)>,
     mut client_handoff: Option<HandoffChannel>,
 ) -> Result<Vec<HttpServer>, StartError> {
-    let node: Rc<dyn crate::admin::AdminNode> = Rc::clone(control) as _;
+    let node: Rc<dyn rollcall_admin::AdminNode> = Rc::clone(control) as _;
     let admin = AdminServer::new(node, access);
     rt::spawn(admin.record_history());
     let mut servers = Vec::with_capacity(http.len());

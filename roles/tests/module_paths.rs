@@ -2,11 +2,29 @@
 //! only while that holds.
 #![expect(unused_imports, reason = "resolving the paths is the check")]
 
+use rollcall::admin::{
+    AccessPolicy as _, AdminNode as _, AdminPeerQuery as _, AdminServer as _, AdvertisedBolt as _,
+    ClusterFacts as _, ConfigFacts as _, DiscoveryPreference as _, LargeResponsePermit as _,
+    NodeEntry as _, NodeFacts as _, NodePhase as _, Pending as _, ProposalError as _,
+    ProposalOutcome as _, QueryError as _, RaftFacts as _, Role as _, Roles as _, SlotFacts as _,
+    metrics as _,
+};
 use rollcall::args::{help as _, manual as _};
+use rollcall::meta::raft::{
+    InvalidRaftMessage as _, LatencyTotals as _, RaftConsensus as _, RaftNode as _, RaftPeers as _,
+    RaftStartError as _, RaftStatus as _, RaftTimings as _, RecoveryPoint as _, Unreachable as _,
+};
+use rollcall::meta::{
+    InvalidRaftMessage as _, LatencyTotals as _, RaftConsensus as _, RaftNode as _, RaftPeers as _,
+    RaftStartError as _, RaftStatus as _, RaftTimings as _, RecoveryPoint as _, Unreachable as _,
+};
+use rollcall::runtime::{admin_client as _, exit as _, host as _, log as _, systemd as _};
+use rollcall::session::connections as _;
 use rollcall::{
-    admin as _, args as _, certificates as _, completion as _, config as _, connections as _,
-    demo as _, door as _, error as _, host as _, journal as _, log as _, look as _, meta as _,
-    metrics as _, node as _, orders as _, shell as _, status as _, systemd as _, top as _,
+    admin as _, args as _, certificates as _, cli as _, completion as _, config as _,
+    connections as _, demo as _, door as _, error as _, host as _, journal as _, log as _,
+    look as _, meta as _, metrics as _, node as _, orders as _, runtime as _, session as _,
+    shell as _, status as _, systemd as _, top as _, version as _,
 };
 use rollcall_core::data::journal::{manifest as _, record as _, replay as _, segment as _};
 use rollcall_core::data::{datum as _, journal as _};
@@ -50,6 +68,10 @@ use rollcall_io::{
 fn an_old_path_names_the_same_type_as_the_current_one() {
     use std::any::TypeId;
 
+    assert_eq!(
+        TypeId::of::<rollcall::door::AdminClient>(),
+        TypeId::of::<rollcall::cli::client::CommandClient>()
+    );
     assert_eq!(
         TypeId::of::<rollcall_core::message::Boxes>(),
         TypeId::of::<rollcall_core::model::boxes::Boxes>()

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Source, rust_sources, tidy};
 
 /// The top-level modules of each crate, highest first. A module may import only those after it.
-const ORDER: [(&str, &[&str]); 3] = [
+const ORDER: [(&str, &[&str]); 4] = [
     (
         "core/src",
         &[
@@ -13,12 +13,8 @@ const ORDER: [(&str, &[&str]); 3] = [
             "cluster", "history", "protocol", "model", "encoding", "support", "machine", "limits",
         ],
     ),
-    (
-        "roles/src",
-        &[
-            "cli", "node", "session", "admin", "http", "data", "meta", "runtime", "config",
-        ],
-    ),
+    ("roles/src", &["cli", "node"]),
+    ("roles/base/src", &["http", "data", "runtime", "config"]),
     (
         "bench/src",
         &[
@@ -31,11 +27,15 @@ const ORDER: [(&str, &[&str]); 3] = [
         ],
     ),
 ];
-const SOURCE_ROOTS: [&str; 5] = [
+const SOURCE_ROOTS: [&str; 9] = [
     "core/src",
     "io/src",
     "roles/src",
+    "roles/admin/src",
+    "roles/base/src",
     "roles/client/src",
+    "roles/meta/src",
+    "roles/session/src",
     "bench/src",
 ];
 
@@ -57,7 +57,10 @@ fn folders_import_only_the_folders_below_them() {
     for (parent, order) in ORDER {
         let rank = |module: &str| order.iter().position(|listed| *listed == module);
         let here: Vec<_> = imports.iter().filter(|it| it.parent == parent).collect();
-        assert!(here.len() > 20, "{parent}: too few imports were found");
+        assert!(
+            here.len() >= order.len(),
+            "{parent}: too few imports were found"
+        );
         for import in here {
             let evidence = &import.evidence;
             match (rank(&import.from), rank(&import.to)) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{read, rust_sources, tidy};
+use super::{SERVER, read, rust_sources, tidy};
 
 const PAGE: &str = "docs/reference/log-targets.md";
 const MACROS: [&str; 5] = ["trace", "debug", "info", "warn", "error"];
@@ -16,7 +16,7 @@ fn every_log_call_names_a_documented_target() {
 
     let sources = rust_sources();
     let (mut used, mut faults) = (BTreeSet::new(), Vec::new());
-    for source in sources.iter().filter(|it| it.is_in(&["io/", "roles/src/"])) {
+    for source in sources.iter().filter(|it| it.is_in(SERVER)) {
         let (path, program) = (&source.path, source.program());
         if program.contains("use tracing::") {
             faults.push(format!("{path}: write `tracing::` at each log call"));

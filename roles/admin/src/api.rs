@@ -20,7 +20,7 @@ pub(super) mod meta;
 pub(super) mod nacos;
 pub(super) mod nodes;
 mod openness;
-pub(crate) mod peer_queries;
+pub mod peer_queries;
 pub(super) mod search;
 pub(super) mod services;
 pub(super) mod session;
@@ -33,15 +33,15 @@ pub(super) mod voters;
 use std::rc::Rc;
 
 use hyper::HeaderMap;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_core::meta::centers::Center;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpRequest;
 
-use crate::admin::auth::access::permission_denied;
-use crate::admin::auth::config_rights::ConfigRights;
-use crate::http::params::Params;
-use crate::http::reply::ApiError;
+use crate::auth::access::permission_denied;
+use crate::auth::config_rights::ConfigRights;
 use discovery::DiscoveryWarnings;
 
 /// An admitted request, as a handler receives it.

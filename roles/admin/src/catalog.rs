@@ -17,19 +17,21 @@ mod services;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use rollcall_base::runtime::messages::catalog::{
+    CatalogBody, CatalogQuery, CatalogRequest, ToolError,
+};
 use rollcall_core::meta::nacos_switches;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::tools::switches;
+use rollcall_meta::database::encode;
 
 use super::node::AdminNode;
 use super::peer_query::CatalogPeerQuery;
 use super::service_names;
-use crate::meta::database::encode;
-use crate::runtime::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest, ToolError};
 use context::Context;
 
 /// Answers a tool's request.
-pub(crate) async fn answer(
+pub async fn answer(
     node: &dyn AdminNode,
     request: &CatalogRequest,
 ) -> Result<CatalogBody, ToolError> {
@@ -77,10 +79,7 @@ pub(crate) async fn answer(
 
 /// The sorted names of the services in the tenant and group of `of` that have publishers or were
 /// created, and whether each has publishers.
-pub(crate) async fn group_names(
-    node: Rc<dyn AdminNode>,
-    of: DataInfoId,
-) -> Option<Vec<(String, bool)>> {
+pub async fn group_names(node: Rc<dyn AdminNode>, of: DataInfoId) -> Option<Vec<(String, bool)>> {
     let published = service_names(Rc::clone(&node), of.clone()).await?;
     members::catch_up(&*node).await;
     let is_in_group =
@@ -93,10 +92,7 @@ pub(crate) async fn group_names(
 }
 
 /// Answers another node's query, unless a core does not respond.
-pub(in crate::admin) async fn answer_peer(
-    node: &dyn AdminNode,
-    query: CatalogPeerQuery,
-) -> Option<Vec<u8>> {
+pub(crate) async fn answer_peer(node: &dyn AdminNode, query: CatalogPeerQuery) -> Option<Vec<u8>> {
     Some(match query {
         CatalogPeerQuery::Node => encode(&members::NodeReport::of(node)),
         CatalogPeerQuery::Page(request) => encode(&pages::read(node, &request).await.ok()?),

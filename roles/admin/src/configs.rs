@@ -2,12 +2,14 @@
 //!
 //! Errors and audit details reach the log, so they never repeat an entry's content.
 
-pub(crate) mod import;
-pub(crate) mod record;
+pub mod import;
+pub mod record;
 pub(super) mod search;
 
 use std::sync::Arc;
 
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::MetaRefusal;
 use rollcall_core::meta::config::{
@@ -16,13 +18,11 @@ use rollcall_core::meta::config::{
 
 use super::auth::config_rights::ConfigRights;
 use super::node::AdminNode;
-use crate::admin::node::split_refusal;
-use crate::http::params::Params;
-use crate::http::reply::{self, ApiError};
+use crate::node::split_refusal;
 use record::ConfigRecord;
 
 /// How the error for an entry that does not exist begins.
-pub(crate) const NO_SUCH_ENTRY: &str = "no configuration entry";
+pub const NO_SUCH_ENTRY: &str = "no configuration entry";
 
 /// A new content for one entry. An attribute that is `None` keeps its value.
 pub(super) struct ConfigEdit {

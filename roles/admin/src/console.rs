@@ -10,7 +10,7 @@ mod address;
 mod cluster;
 pub(super) mod configs;
 mod connections;
-pub(crate) mod figures;
+pub mod figures;
 mod history;
 mod instances;
 mod operators;
@@ -30,19 +30,19 @@ use hyper::header::{
 use hyper::{Method, StatusCode};
 use maud::{DOCTYPE, Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use rollcall_base::config::redaction::{redact_echo, redact_url};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{ApiError, typed};
 use rollcall_io::http::{HttpResponse, RequestHead};
 
-use crate::admin::auth::config_rights::ConfigRights;
-use crate::admin::endpoint::{ConsoleAsset, ConsolePage, console_path};
-use crate::admin::node::AdminNode;
-use crate::config::redaction::{redact_echo, redact_url};
-use crate::http::params::Params;
-use crate::http::reply::{ApiError, typed};
+use crate::auth::config_rights::ConfigRights;
+use crate::endpoint::{ConsoleAsset, ConsolePage, console_path};
+use crate::node::AdminNode;
 
 pub(crate) use actions::result_page;
-pub(crate) use address::url;
+pub use address::url;
 pub(crate) use history::{RecentHistory, record_history};
-pub(crate) use overview::STAGES;
+pub use overview::STAGES;
 
 /// The path prefix of the console.
 pub(crate) const ROOT: &str = "/console";

@@ -321,17 +321,17 @@ pub(super) enum ConsolePage {
 /// The console's paths for instances and configuration entries.
 pub(super) mod console_path {
     /// The page of one instance. A POST changes its override.
-    pub(in crate::admin) const INSTANCE: &str = "/console/instance";
+    pub(crate) const INSTANCE: &str = "/console/instance";
     /// The page that confirms taking an instance offline.
-    pub(in crate::admin) const OFFLINE: &str = "/console/instance/offline";
+    pub(crate) const OFFLINE: &str = "/console/instance/offline";
     /// A POST lifts the override.
-    pub(in crate::admin) const LIFT: &str = "/console/instance/lift";
-    pub(in crate::admin) const CONFIGS: &str = "/console/configs";
-    pub(in crate::admin) const CONFIG: &str = "/console/config";
+    pub(crate) const LIFT: &str = "/console/instance/lift";
+    pub(crate) const CONFIGS: &str = "/console/configs";
+    pub(crate) const CONFIG: &str = "/console/config";
     /// The form for an entry. A POST saves it.
-    pub(in crate::admin) const CONFIG_EDIT: &str = "/console/config/edit";
+    pub(crate) const CONFIG_EDIT: &str = "/console/config/edit";
     /// The page that confirms a deletion. A POST performs it.
-    pub(in crate::admin) const CONFIG_DELETE: &str = "/console/config/delete";
+    pub(crate) const CONFIG_DELETE: &str = "/console/config/delete";
 }
 
 /// A static file of the console.

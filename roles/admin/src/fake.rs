@@ -5,6 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
+use rollcall_base::runtime::client_move::ClientMove;
+use rollcall_base::runtime::release::Release;
 use rollcall_core::cluster::link::Advertised;
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow};
 use rollcall_core::machine::Instant;
@@ -20,16 +22,13 @@ use rollcall_core::query::{
     SharedPublisher, SubscribedRow, SubscriberRow,
 };
 use rollcall_core::stats::Stats;
-
-use crate::meta::raft::{LatencyTotals, RecoveryPoint};
-use crate::runtime::client_move::ClientMove;
+use rollcall_meta::raft::{LatencyTotals, RecoveryPoint};
 
 use super::node::{
     AdminNode, ClusterFacts, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase,
     Pending, ProposalError, ProposalOutcome, QueryError, Roles,
 };
 use super::peer_query::AdminPeerQuery;
-use crate::runtime::release::Release;
 
 /// Rows of one core.
 #[derive(Default)]
@@ -145,7 +144,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         tls_expires_ms: None,
         history: None,
         refused_settings: 0,
-        sofa_format: crate::config::SofaFormat::V5,
+        sofa_format: rollcall_base::config::SofaFormat::V5,
         trust: None,
         configs: Default::default(),
     };

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use rollcall_base::config::SofaFormat;
+use rollcall_base::http::reply::{ApiError, JSON, typed_body};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
@@ -16,11 +18,9 @@ use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use serde::Serialize;
 
 use super::node::{AdminNode, ClusterFacts, QueryError};
-use crate::config::SofaFormat;
-use crate::http::reply::{ApiError, JSON, typed_body};
 
 /// The counts summed over all cores.
-pub(crate) async fn counts(node: &dyn AdminNode) -> Result<CoreCounts, QueryError> {
+pub async fn counts(node: &dyn AdminNode) -> Result<CoreCounts, QueryError> {
     let mut total = CoreCounts::default();
     for core in cores(node) {
         match node.query_core(core, Query::Counts).await? {

@@ -7,6 +7,11 @@ pub(super) mod subscribers;
 
 use std::net::SocketAddr;
 
+use rollcall_base::config::redaction::redact;
+use rollcall_base::http::history::parse_filter;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{self, ApiError};
+use rollcall_base::http::time::utc;
 use rollcall_core::history::{HistoryEntry, HistoryFilter, HistoryPage};
 use rollcall_core::limits;
 use rollcall_core::model::names::Name;
@@ -18,11 +23,6 @@ use super::gather;
 use super::node::{AdminNode, Roles};
 use super::peer_query::{AdminPeerQuery, HistoryQuery};
 use super::survey::SurveyResults;
-use crate::config::redaction::redact;
-use crate::http::history::parse_filter;
-use crate::http::params::Params;
-use crate::http::reply::{self, ApiError};
-use crate::http::time::utc;
 
 pub(super) use notes::{OverrideNote, attributed};
 
@@ -71,7 +71,7 @@ pub(super) async fn list(node: &dyn AdminNode, params: &Params) -> Result<HttpRe
 
 /// The response for a client of `/v1`. It lacks what only operators may see: the connections of
 /// other clients, and who gave a command.
-pub(crate) async fn json_for_client(
+pub async fn json_for_client(
     node: &dyn AdminNode,
     filter: HistoryFilter,
 ) -> Result<String, String> {

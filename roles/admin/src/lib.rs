@@ -6,51 +6,53 @@
 //!
 //! A request passes `server`, `routes` and `auth`, then reaches a handler in `api`, `metrics` or
 //! `console`. `survey` runs the cluster-wide queries that the API and the console share.
+//!
+//! This crate is internal to the `rollcall` binary and may change in any release.
+#![forbid(unsafe_code)]
 
-pub(crate) mod api;
-pub(crate) mod auth;
-pub(crate) mod catalog;
-pub(crate) mod configs;
-pub(crate) mod console;
+pub mod api;
+mod auth;
+pub mod catalog;
+pub mod configs;
+pub mod console;
 mod endpoint;
 mod faults;
 mod gather;
-pub(crate) mod history;
+pub mod history;
 pub mod metrics;
 mod node;
-pub(crate) mod overrides;
+pub mod overrides;
 mod peer_query;
 mod routes;
 mod server;
 mod survey;
 
 #[cfg(test)]
-pub(crate) mod fake;
+mod fake;
 #[cfg(test)]
 mod tests;
 
-pub use crate::http::access::AccessPolicy;
 pub use node::{
     AdminNode, AdvertisedBolt, ClusterFacts, ConfigFacts, DiscoveryPreference, LargeResponsePermit,
     NodeEntry, NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome, QueryError,
     RaftFacts, Roles, SlotFacts,
 };
 pub use peer_query::AdminPeerQuery;
+pub use rollcall_base::http::access::AccessPolicy;
 pub use server::AdminServer;
 
-pub(crate) use api::busiest::{BusiestServices, BusyService};
-pub(crate) use api::centers::configure as configure_center;
-pub(crate) use api::health::readiness;
-pub(crate) use api::nacos::moves::redirects;
-pub(crate) use api::services::{names as service_names, resolve as services_named};
-pub(crate) use auth::audit::audit_change;
-pub(crate) use gather::counts;
-pub(crate) use routes::is_nacos_admin_path;
-pub(crate) use survey::listing::ServiceEntry;
-pub(crate) use survey::load::NodeLoad;
-pub(crate) use survey::registration::{
-    InstanceState, Registration, RegistrationKind, RegistrationList,
-};
+pub use api::busiest::{BusiestServices, BusyService};
+pub use api::centers::configure as configure_center;
+pub use api::health::readiness;
+pub use api::nacos::moves::redirects;
+pub(crate) use api::services::names as service_names;
+pub use api::services::resolve as services_named;
+pub use auth::audit::audit_change;
+pub use gather::counts;
+pub use routes::is_nacos_admin_path;
+pub use survey::listing::ServiceEntry;
+pub use survey::load::NodeLoad;
+pub use survey::registration::{InstanceState, Registration, RegistrationKind, RegistrationList};
 
 /// The SOFARegistry server that an HTTP port stands in for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -13,13 +13,13 @@ mod reference;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
+use rollcall_base::runtime::node_guard::NodeGuard;
 use rollcall_core::stats::{Histogram, MetricFamily, MetricKind, MetricSample, Stats};
 use rollcall_io::host;
 
 use super::Role;
 use super::faults::{self, Fault, FaultKind, HealthInputs};
 use super::node::{ClusterFacts, NodeFacts, NodePhase};
-use crate::runtime::node_guard::NodeGuard;
 
 /// The number of HTTP responses, by role and status.
 pub(crate) type ResponseCounts = BTreeMap<(Role, u16), u64>;
@@ -286,9 +286,10 @@ impl Exposition {
 mod tests {
     use std::collections::BTreeSet;
 
+    use rollcall_base::runtime::release::Release;
+
     use super::*;
-    use crate::admin::{DiscoveryPreference, Roles};
-    use crate::runtime::release::Release;
+    use crate::{DiscoveryPreference, Roles};
 
     pub(super) fn facts() -> NodeFacts {
         NodeFacts {
@@ -315,7 +316,7 @@ mod tests {
             tls_expires_ms: None,
             history: None,
             refused_settings: 0,
-            sofa_format: crate::config::SofaFormat::V5,
+            sofa_format: rollcall_base::config::SofaFormat::V5,
             trust: None,
             configs: Default::default(),
         }

@@ -8,6 +8,11 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_base::config::SofaFormat;
+use rollcall_base::data::history::HistoryStore;
+use rollcall_base::http::reply::ApiError;
+use rollcall_base::runtime::client_move::ClientMove;
+use rollcall_base::runtime::release::Release;
 pub use rollcall_core::cluster::link::Roles;
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::machine::Instant;
@@ -20,14 +25,9 @@ use rollcall_core::model::names::{CoreId, DataInfoId, Name, NodeId};
 use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_io::links::LinkEndpoint;
 use rollcall_io::tls::TlsClientFiles;
+use rollcall_meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
 
 use super::peer_query::AdminPeerQuery;
-use crate::config::SofaFormat;
-use crate::data::history::HistoryStore;
-use crate::http::reply::ApiError;
-use crate::meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
-use crate::runtime::client_move::ClientMove;
-use crate::runtime::release::Release;
 
 /// A boxed future. It borrows nothing, so a response can be produced while it is being sent.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -159,7 +159,7 @@ pub struct NodeFacts {
     /// The I/O runtime in use: `io_uring` or `epoll`.
     pub runtime: &'static str,
     /// The version and commit of this process.
-    pub(crate) release: Release<'static>,
+    pub release: Release<'static>,
     /// The node's preference for new clients.
     pub preference: DiscoveryPreference,
     /// The other nodes of the cluster.
@@ -381,7 +381,7 @@ pub enum ProposalError {
 
 impl ProposalError {
     /// Whether the command was refused because of a size or count limit.
-    pub(crate) fn is_over_limit(&self) -> bool {
+    pub fn is_over_limit(&self) -> bool {
         matches!(
             self,
             Self::Oversized(_)

@@ -26,7 +26,7 @@ use super::node::{AdminNode, ProposalError};
 use listing::Occupancy;
 
 pub(super) use listing::answer;
-pub(crate) use listing::has_room;
+pub use listing::has_room;
 
 /// The action under which changes outside the admin API appear in the audit log.
 const AUDIT_ACTION: &str = "instance override";
@@ -87,7 +87,7 @@ fn record(
 }
 
 /// Changes an override for a client of the Nacos or `/v1` API, and audits that.
-pub(crate) async fn change_for_client(
+pub async fn change_for_client(
     node: &Rc<dyn AdminNode>,
     caller: &Caller,
     service: &DataInfoId,
@@ -114,7 +114,7 @@ pub(crate) async fn change_for_client(
 }
 
 /// Removes what is left of an override that has ended, and audits that.
-pub(crate) async fn end(node: &Rc<dyn AdminNode>, ending: &Ending) {
+pub async fn end(node: &Rc<dyn AdminNode>, ending: &Ending) {
     let id = overrides::id(&ending.service, &ending.address);
     let decide = |settings: &MetaState| {
         let next = Override::load(settings, &id).ended(ending);
@@ -143,7 +143,7 @@ pub(crate) async fn end(node: &Rc<dyn AdminNode>, ending: &Ending) {
 }
 
 /// The instances of a service, or those at one address, including the disabled ones.
-pub(crate) async fn instances_of(
+pub async fn instances_of(
     node: &dyn AdminNode,
     service: &DataInfoId,
     address: Option<&InstanceAddress>,

@@ -47,7 +47,7 @@ pub enum AdminPeerQuery {
 
 impl AdminPeerQuery {
     /// The lowest link protocol that has this query.
-    pub(crate) fn protocol(&self) -> u8 {
+    pub fn protocol(&self) -> u8 {
         match self {
             Self::Overrides(_) => 3,
             Self::Operator(_) | Self::Balance(_) | Self::Catalog(_) => 4,

@@ -7,12 +7,12 @@ mod nacos;
 mod sofa;
 
 use hyper::Method;
+use rollcall_base::http::reply::{ApiError, Produces};
 use rollcall_core::auth::AdminRole;
 use rollcall_io::http::Urgency;
 
 use super::Role;
 use super::endpoint::{AdminChange, Endpoint};
-use crate::http::reply::{ApiError, Produces};
 
 /// An entry of a route table.
 #[derive(Debug)]
@@ -174,14 +174,14 @@ const fn change(method: Method, path: &'static str, change: AdminChange) -> Rout
 }
 
 /// Whether a path requested on the Nacos port belongs to the admin API.
-pub(crate) fn is_nacos_admin_path(path: &str) -> bool {
+pub fn is_nacos_admin_path(path: &str) -> bool {
     nacos::ROUTES.iter().any(|route| route.path == path)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::endpoint::SessionEndpoint;
+    use crate::endpoint::SessionEndpoint;
 
     fn endpoint(role: Role, method: &Method, path: &str) -> Option<Endpoint> {
         find(role, method, path)

@@ -8,6 +8,10 @@ use std::rc::Rc;
 use std::{fmt, io};
 
 use hyper::Method;
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{self, ApiError};
+use rollcall_base::runtime::port_hint::PortHint;
 use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_io::http::{
@@ -29,10 +33,6 @@ use super::metrics::{self, ResponseCounts};
 use super::node::{AdminNode, NodePhase};
 use super::routes::{self, RouteMatch};
 use super::{Role, auth, gather, history};
-use crate::http::access::AccessPolicy;
-use crate::http::params::Params;
-use crate::http::reply::{self, ApiError};
-use crate::runtime::port_hint::PortHint;
 
 /// The state shared by all admin ports of a node.
 pub struct AdminServer {
@@ -82,8 +82,8 @@ impl AdminServer {
             to_clients: to_clients.clone(),
             is_client_path,
         };
-        let limits =
-            HttpLimits::default().with_connections(crate::runtime::host::http_connections());
+        let limits = HttpLimits::default()
+            .with_connections(rollcall_base::runtime::host::http_connections());
         let server = HttpServer::start(listeners, limits, port.clone())?;
         if let Some(to_clients) = to_clients {
             // A connection that was handed over comes back if it then requests an admin path.
@@ -93,7 +93,7 @@ impl AdminServer {
     }
 
     /// The task that records the node's history for the console. It never finishes.
-    pub(crate) fn record_history(&self) -> impl Future<Output = ()> + use<> {
+    pub fn record_history(&self) -> impl Future<Output = ()> + use<> {
         console::record_history(Rc::clone(&self.history), Rc::clone(&self.node))
     }
 

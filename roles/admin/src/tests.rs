@@ -125,7 +125,7 @@ impl TestPort {
             admin: Rc::clone(&self.admin),
             role: self.role,
             to_clients: None,
-            is_client_path: crate::http::is_v1_path,
+            is_client_path: rollcall_base::http::is_v1_path,
         };
         let response = match port.admit(&request.head, self.peer) {
             Ok(Admitted::Here {

@@ -26,7 +26,7 @@ mod misspelled;
 mod nacos;
 mod node;
 mod peer_list;
-pub(crate) mod redaction;
+pub mod redaction;
 mod secret;
 mod session;
 mod settings;
@@ -35,10 +35,8 @@ pub mod units;
 
 pub use access::{AccessConfig, Port};
 pub use admin::{AdminConfig, SofaFormat};
-pub use advertise::Advertise;
-pub(crate) use advertise::is_host_name;
-pub use centers::DataCenters;
-pub(crate) use centers::center_server;
+pub use advertise::{Advertise, is_host_name};
+pub use centers::{DataCenters, center_server};
 pub use cluster::{COPIES, ClusterConfig, LINK_PORT, MetaNode};
 pub use data::{DataConfig, JournalMode};
 pub use dns::DnsConfig;
@@ -293,7 +291,7 @@ impl Config {
     }
 
     /// Whether the admin ports require TLS and the Bolt port does not.
-    pub(crate) fn is_bolt_weaker_than_admin(&self) -> bool {
+    pub fn is_bolt_weaker_than_admin(&self) -> bool {
         self.tls.http == TlsMode::Require && self.tls.bolt != TlsMode::Require
     }
 
@@ -326,7 +324,7 @@ impl Config {
     }
 
     /// The listeners that every node has, with their keys.
-    pub(crate) fn listeners(&self) -> [(&'static str, Listen); 4] {
+    pub fn listeners(&self) -> [(&'static str, Listen); 4] {
         [
             ("[session] listen", self.session.listen),
             ("[session] http", self.session.http),

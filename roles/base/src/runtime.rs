@@ -1,17 +1,17 @@
 //! Process-wide services that every role uses: logging, TLS, host checks and messages between cores.
 
 pub mod admin_client;
-pub(crate) mod change_trace;
-pub(crate) mod client_move;
+pub mod change_trace;
+pub mod client_move;
 pub mod exit;
 pub mod host;
-pub(crate) mod keys;
+pub mod keys;
 pub mod log;
-pub(crate) mod memory_shares;
-pub(crate) mod messages;
-pub(crate) mod node_guard;
-pub(crate) mod port_hint;
-pub(crate) mod printable;
-pub(crate) mod release;
+pub mod memory_shares;
+pub mod messages;
+pub mod node_guard;
+pub mod port_hint;
+pub mod printable;
+pub mod release;
 pub mod systemd;
-pub(crate) mod tls;
+pub mod tls;

@@ -53,13 +53,14 @@ pub(crate) struct OpenedDatabase {
 
 /// Why a database file cannot be opened.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum OpenError {
+pub enum OpenError {
     /// A file system error, or another process holds the file.
     #[error("{0}: {1}; make sure that this user can read and write the file")]
     File(PathBuf, redb::Error),
     /// The file is foreign, incomplete or corrupted.
     #[error("{path}: damaged: {what}; {remedy}")]
     Damaged {
+        /// The database file.
         path: PathBuf,
         /// What is wrong.
         what: String,
@@ -71,6 +72,7 @@ pub(crate) enum OpenError {
         "{path}: file format {found} is not supported (this version uses format {known}); start the version that wrote it"
     )]
     Format {
+        /// The database file.
         path: PathBuf,
         /// The file's format version.
         found: u32,
@@ -215,12 +217,12 @@ pub(crate) fn read_metadata(
 }
 
 /// Serializes a value with bincode.
-pub(crate) fn encode<T: serde::Serialize>(value: &T) -> Vec<u8> {
+pub fn encode<T: serde::Serialize>(value: &T) -> Vec<u8> {
     bincode::serialize(value).expect("strings, numbers and lists always serialize")
 }
 
 /// Deserializes a value with bincode.
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     bincode::deserialize(bytes).ok()
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use rollcall_io::links::Links;
 
 /// The addresses of meta nodes that one executor dials.
-pub(crate) struct MetaDialer {
+pub struct MetaDialer {
     links: Links,
     /// The other meta nodes in this node's configuration.
     configured: Vec<String>,
@@ -17,7 +17,7 @@ pub(crate) struct MetaDialer {
 
 impl MetaDialer {
     /// Starts to dial the configured addresses.
-    pub(crate) fn start(links: Links, configured: Vec<String>) -> Self {
+    pub fn start(links: Links, configured: Vec<String>) -> Self {
         let mut dialer = Self {
             links,
             configured,
@@ -29,7 +29,7 @@ impl MetaDialer {
 
     /// Takes the current addresses of the meta nodes, which the caller dials as needed. If they are complete, any other address is released
     /// unless it leads to a node. Otherwise the configured addresses are dialed again.
-    pub(crate) fn update(&mut self, current: &BTreeSet<String>, is_complete: bool) {
+    pub fn update(&mut self, current: &BTreeSet<String>, is_complete: bool) {
         self.known.extend(current.iter().cloned());
         if !is_complete {
             for address in &self.configured {

@@ -1,9 +1,12 @@
 //! The meta role: Raft for a cluster, and a local store for a single node.
+//!
+//! This crate is internal to the `rollcall` binary and may change in any release.
+#![forbid(unsafe_code)]
 
-pub(crate) mod database;
-pub(crate) mod dialer;
+pub mod database;
+pub mod dialer;
 pub mod raft;
-pub(crate) mod store;
+pub mod store;
 
 // The old paths of these items.
 #[doc(hidden)]

@@ -33,8 +33,8 @@ mod types;
 mod validation;
 mod voters;
 
-pub(crate) use executor::{RaftHandle, RaftOptions};
-pub(crate) use file::RaftFile;
+pub use executor::{RaftHandle, RaftOptions};
+pub use file::RaftFile;
 pub use generation::RecoveryPoint;
 pub use network::{InvalidRaftMessage, RaftPeers, Unreachable};
 pub use node::{RaftNode, RaftStartError};

@@ -13,7 +13,7 @@ use rollcall_core::meta::cluster::ClusterId;
 use rollcall_core::meta::config::ConfigStore;
 use rollcall_core::meta::{MetaCommand, MetaState};
 
-use crate::meta::database::{
+use crate::database::{
     DatabaseSpec, METADATA, OpenError, OpenedDatabase, begin_write, decode, encode, read_metadata,
     set_format,
 };
@@ -48,7 +48,7 @@ const LOG_COMMANDS_MAX: u64 = 4_096;
 
 /// The open settings file. Every call blocks.
 #[derive(Debug)]
-pub(crate) struct SettingsStore {
+pub struct SettingsStore {
     path: PathBuf,
     /// `None` after a failure, until the next write reopens the file.
     database: Option<Database>,
@@ -68,11 +68,11 @@ pub(crate) struct SettingsStore {
 /// A change that could not be saved. The previous settings stay in effect.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct SettingsWriteError(String);
+pub struct SettingsWriteError(String);
 
 impl SettingsStore {
     /// Opens or creates the file in `directory` and returns its state.
-    pub(crate) fn open(directory: &Path) -> Result<(Self, MetaState), OpenError> {
+    pub fn open(directory: &Path) -> Result<(Self, MetaState), OpenError> {
         let opened = SPEC.open(directory, |write| {
             write.open_table(COMMANDS)?;
             Ok(())
@@ -107,17 +107,17 @@ impl SettingsStore {
     }
 
     /// Whether this start created the file.
-    pub(crate) fn is_new(&self) -> bool {
+    pub fn is_new(&self) -> bool {
         self.is_new
     }
 
     /// The cluster that the state belongs to; `None` for a standalone node.
-    pub(crate) fn cluster(&self) -> Option<ClusterId> {
+    pub fn cluster(&self) -> Option<ClusterId> {
         self.cluster
     }
 
     /// Replaces the whole state and the cluster that it belongs to.
-    pub(crate) fn replace(
+    pub fn replace(
         &mut self,
         state: &MetaState,
         cluster: Option<ClusterId>,
@@ -136,7 +136,7 @@ impl SettingsStore {
 
     /// Stores the state of a cluster. If `commands` lead to it from the stored state, only they are
     /// written.
-    pub(crate) fn save(
+    pub fn save(
         &mut self,
         cluster: ClusterId,
         commands: Option<&[MetaCommand]>,
@@ -149,7 +149,7 @@ impl SettingsStore {
     }
 
     /// Copies the file before its content is replaced, and returns the path of the copy.
-    pub(crate) fn back_up(&self) -> std::io::Result<PathBuf> {
+    pub fn back_up(&self) -> std::io::Result<PathBuf> {
         let backup = self.path.with_extension(BACKUP_EXTENSION);
         std::fs::copy(&self.path, &backup)?;
         Ok(backup)
@@ -210,7 +210,7 @@ impl SettingsStore {
     }
 
     /// Durably writes a command. `after` is the state that results from it.
-    pub(crate) fn record(
+    pub fn record(
         &mut self,
         command: &MetaCommand,
         after: &MetaState,

@@ -8,6 +8,7 @@ use std::net::{IpAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_base::http::access::AccessPolicy;
 use rollcall_core::engine::ClientEffect;
 use rollcall_core::gateway::leases::LeaseEvent;
 use rollcall_core::gateway::probes::ProbeNetworks;
@@ -21,52 +22,53 @@ use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::http::HttpServer;
 use rollcall_io::net::{Admission, NetOptions, SocketEndedBy, TransportKind};
 
-use crate::http::access::AccessPolicy;
-
 use super::gateway::{Gateway, GatewayOptions, StoredInstances};
 use super::http::HttpApi;
 use super::http_port::HttpPort;
 use super::nacos::Nacos;
 
-pub(crate) use super::http_port::HttpSources;
+pub use super::http_port::HttpSources;
 
 /// The configuration of the gateway and its front ends.
 #[derive(Clone, Debug)]
-pub(crate) struct ApiOptions {
+pub struct ApiOptions {
     /// The zone of publishers whose protocol has no zones.
-    pub(crate) zone: Name,
+    pub zone: Name,
     /// Which publishers are visible across protocols.
-    pub(crate) visibility: Visibility,
+    pub visibility: Visibility,
     /// The client addresses whose Nacos requests are logged.
-    pub(crate) traced_clients: Arc<[IpAddr]>,
+    pub traced_clients: Arc<[IpAddr]>,
     /// The path under which the Nacos HTTP API is served.
-    pub(crate) context_path: ContextPath,
+    pub context_path: ContextPath,
     /// Whether Nacos registrations are checked as Nacos checks them.
-    pub(crate) check_names: Option<bool>,
+    pub check_names: Option<bool>,
     /// The networks to which health probes are restricted.
-    pub(crate) probe_networks: ProbeNetworks,
+    pub probe_networks: ProbeNetworks,
     /// The admin port. Admin requests that arrive on the clients' HTTP port are redirected to it.
-    pub(crate) admin_port: u16,
+    pub admin_port: u16,
     /// Whether a Nacos path belongs to the admin API.
-    pub(crate) is_admin_path: fn(&str) -> bool,
+    pub is_admin_path: fn(&str) -> bool,
     /// The access policy, shared with the admin ports.
-    pub(crate) access: AccessPolicy,
+    pub access: AccessPolicy,
 }
 
 /// The listeners of one core for Nacos and `/v1` clients.
 #[derive(Debug, Default)]
-pub(crate) struct ApiListeners {
-    pub(crate) grpc: Vec<TcpListener>,
+pub struct ApiListeners {
+    /// Empty if the Nacos gRPC port is off.
+    pub grpc: Vec<TcpListener>,
     /// `None` if the node serves no clients.
-    pub(crate) http: Option<HttpSources>,
+    pub http: Option<HttpSources>,
 }
 
 /// The gateway, the Nacos front end and the `/v1` API of one core.
-pub(crate) struct ClientApis {
-    pub(crate) gateway: Rc<Gateway>,
-    pub(crate) nacos: Rc<Nacos>,
+pub struct ClientApis {
+    /// The virtual connections of all front ends except Bolt.
+    pub gateway: Rc<Gateway>,
+    /// The Nacos front end.
+    pub nacos: Rc<Nacos>,
     /// Only the first core publishes and probes persistent instances.
-    pub(crate) stored: Option<Rc<StoredInstances>>,
+    pub stored: Option<Rc<StoredInstances>>,
     http: Rc<HttpApi>,
     /// Serves both HTTP APIs.
     http_server: RefCell<Option<HttpServer>>,
@@ -78,7 +80,7 @@ pub(crate) struct ClientApis {
 
 impl ClientApis {
     /// Creates the front ends without listeners. They wake the worker through `wake_handle`.
-    pub(crate) fn new(
+    pub fn new(
         core: CoreId,
         wake_handle: WakeHandle,
         seed: Seed,
@@ -111,7 +113,7 @@ impl ClientApis {
     }
 
     /// Starts accepting clients.
-    pub(crate) fn serve(
+    pub fn serve(
         &self,
         listeners: ApiListeners,
         transport: TransportKind,
@@ -137,7 +139,7 @@ impl ClientApis {
     }
 
     /// Closes the listeners, at the start of a drain.
-    pub(crate) fn stop_accepting(&self) {
+    pub fn stop_accepting(&self) {
         self.nacos.stop_accepting();
         if let Some(stored) = &self.stored {
             stored.stop();
@@ -152,14 +154,14 @@ impl ClientApis {
     }
 
     /// Asks the clients that hold no connection to move to another node.
-    pub(crate) fn ask_to_move(&self, now: Instant) {
+    pub fn ask_to_move(&self, now: Instant) {
         self.gateway.ask_to_move(now);
         self.gateway.end_config_polls();
     }
 
     /// Whether closing a connection makes its client reconnect. Closing the virtual connection of a
     /// lease, a persistent instance or the DNS cache would only lose its registrations.
-    pub(crate) fn can_move(&self, id: ConnectId) -> bool {
+    pub fn can_move(&self, id: ConnectId) -> bool {
         !id.is_gateway()
             || self
                 .gateway
@@ -168,17 +170,17 @@ impl ClientApis {
     }
 
     /// Whether nothing is queued for the worker.
-    pub(crate) fn is_idle(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.gateway.is_idle() && !self.nacos.has_poll_messages()
     }
 
     /// Returns whether the core may sleep. If it may, any further client input wakes it.
-    pub(crate) fn prepare_sleep(&self, now: Now, deadline: Option<Instant>) -> bool {
+    pub fn prepare_sleep(&self, now: Now, deadline: Option<Instant>) -> bool {
         self.is_idle() && self.nacos.prepare_sleep(now, deadline)
     }
 
     /// Applies an effect of the session to a gateway connection.
-    pub(crate) fn apply_effect(&self, effect: ClientEffect, session: &mut Session) {
+    pub fn apply_effect(&self, effect: ClientEffect, session: &mut Session) {
         let Some(connection) = self.gateway.find(effect.connect_id()) else {
             return;
         };
@@ -198,7 +200,7 @@ impl ClientApis {
 
     /// Handles the leases that are due, and runs the periodic sweep if it is due: polls and
     /// liveness probes.
-    pub(crate) fn sweep(&self, now: Instant) {
+    pub fn sweep(&self, now: Instant) {
         self.gateway.handle_lease_timeouts(now);
         if self.gateway.connections() == 0
             || now.since(self.swept_at.get()) < limits::NACOS_IDLE_CHECK_INTERVAL
@@ -212,7 +214,7 @@ impl ClientApis {
     }
 
     /// When the next sweep or lease is due.
-    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+    pub fn next_timeout(&self) -> Option<Instant> {
         let has_connections = self.gateway.connections() > 0;
         let sweep =
             has_connections.then(|| self.swept_at.get() + limits::NACOS_IDLE_CHECK_INTERVAL);
@@ -223,7 +225,7 @@ impl ClientApis {
     }
 
     /// Restarts all idle timers after a stall of this core.
-    pub(crate) fn on_stall(&self, now: Now) {
+    pub fn on_stall(&self, now: Now) {
         self.nacos.on_stall(now);
         self.gateway.on_stall(now.monotonic);
         self.gateway.on_lease_event(LeaseEvent::Stalled);

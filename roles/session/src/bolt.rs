@@ -1,11 +1,13 @@
 //! The Bolt front end: turns frames into session events (`on_frame`), and the session's effects
 //! into bytes (`perform`).
 
-pub(crate) mod cancel;
+pub mod cancel;
+mod gateway_events;
 mod trace;
 
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_base::runtime::change_trace::ChangeTracer;
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::{Protocol, RefusalKind};
 use rollcall_core::model::names::{ConnectId, Interner, Name};
@@ -25,16 +27,15 @@ use rollcall_io::net::{
 };
 use rollcall_io::tls::PeerCertificate;
 
-use crate::runtime::change_trace::ChangeTracer;
-use crate::session::connections::ConnectionListener;
-use crate::session::permissions::BoltPermissions;
+use crate::connections::ConnectionListener;
+use crate::permissions::BoltPermissions;
 
 use cancel::CancelPolicy;
 use trace::{CallTracer, TracedRequest};
 
 /// The framing of Bolt connections.
 #[derive(Debug)]
-pub(crate) struct Bolt;
+pub struct Bolt;
 
 impl Framing for Bolt {
     type Error = FrameError;
@@ -48,16 +49,20 @@ impl Framing for Bolt {
 }
 
 /// Owns a core's engine and feeds it the events of client connections.
-pub(crate) struct ClientHandler {
-    pub(crate) engine: Engine<ChangeTracer>,
-    pub(crate) stats: Stats,
+pub struct ClientHandler {
+    /// The session and the data shard of this core.
+    pub engine: Engine<ChangeTracer>,
+    /// The counters that the front end keeps.
+    pub stats: Stats,
     names: Interner,
     /// The zone of registrations that name none.
     zone: Name,
     listeners: Vec<Box<dyn ConnectionListener>>,
     cancel_policy: CancelPolicy,
-    pub(crate) permissions: BoltPermissions,
-    pub(crate) tracer: CallTracer,
+    /// Checks the access keys of Bolt requests.
+    pub permissions: BoltPermissions,
+    /// Traces Bolt requests and their responses.
+    pub tracer: CallTracer,
 }
 
 impl FrameService<Bolt> for ClientHandler {
@@ -156,7 +161,8 @@ impl FrameService<Bolt> for ClientHandler {
 }
 
 impl ClientHandler {
-    pub(crate) fn new(
+    /// Creates the handler of a core that has no connections yet.
+    pub fn new(
         engine: Engine<ChangeTracer>,
         names: Interner,
         stats: Stats,
@@ -344,7 +350,7 @@ impl ClientHandler {
     }
 
     /// Logs a refused registration, with a rate limit. Other front ends count their own refusals.
-    pub(crate) fn log_refusal(&mut self, connect_id: ConnectId, refused: &RefusedRegistration) {
+    pub fn log_refusal(&mut self, connect_id: ConnectId, refused: &RefusedRegistration) {
         let RefusedRegistration {
             refusal,
             service,
@@ -392,7 +398,7 @@ impl ClientHandler {
     }
 
     /// Carries out an effect on a Bolt connection.
-    pub(crate) fn perform(&mut self, effect: ClientEffect, net: &mut Net<Bolt>) {
+    pub fn perform(&mut self, effect: ClientEffect, net: &mut Net<Bolt>) {
         match effect {
             ClientEffect::Response {
                 connect_id,

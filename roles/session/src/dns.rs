@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
+use rollcall_base::config::Config;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::dns::{self, DnsAccess, DnsClient, DnsServer, SubscriptionChange};
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
@@ -22,8 +23,7 @@ use rollcall_io::udp_server::{
     RequestSource, TcpEndpoints, TcpFallback, TcpRequestHandler, UdpServer, UdpServerSockets,
 };
 
-use crate::config::Config;
-use crate::session::gateway::{Gateway, ListSink, ListUpdate, ListWatcher};
+use crate::gateway::{Gateway, ListSink, ListUpdate, ListWatcher};
 
 /// After a search the task pauses this many times as long, so made-up names use about a tenth of
 /// the time.
@@ -35,10 +35,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The configuration of the DNS front end.
 #[derive(Clone, Debug)]
-pub(crate) struct DnsOptions(dns::DnsOptions);
+pub struct DnsOptions(dns::DnsOptions);
 
 impl DnsOptions {
-    pub(crate) fn from_config(config: &Config) -> Self {
+    /// The options that `config` describes.
+    pub fn from_config(config: &Config) -> Self {
         Self(dns::DnsOptions {
             domain: config.dns.domain.0.clone(),
             ttl_s: config.dns.ttl_s,
@@ -56,7 +57,7 @@ enum ReplyTo {
 }
 
 /// The DNS front end of one core.
-pub(crate) struct Dns {
+pub struct Dns {
     this: Weak<Self>,
     gateway: Rc<Gateway>,
     /// Stands for all DNS clients. Its address is that of the listener.
@@ -75,7 +76,7 @@ pub(crate) struct Dns {
 
 impl Dns {
     /// Starts serving on these sockets. Returns `None` if there are none.
-    pub(crate) fn start(
+    pub fn start(
         gateway: &Rc<Gateway>,
         sockets: UdpServerSockets,
         seed: Seed,
@@ -107,7 +108,7 @@ impl Dns {
 
     /// Answers a bounded batch of UDP questions, so that registrations and pushes also get their
     /// turn. Returns false if there were none.
-    pub(crate) fn serve(&self, now: Instant) -> bool {
+    pub fn serve(&self, now: Instant) -> bool {
         let access = |service: &DataInfoId| self.authorize(service).map(drop);
         let answer = |source: &RequestSource, bytes: &[u8], out: &mut Vec<u8>| {
             let Some(peer) = source.peer() else { return };
@@ -132,7 +133,7 @@ impl Dns {
     }
 
     /// Follows a change of the access keys, and runs the server's timeout if it is due.
-    pub(crate) fn sweep(&self, now: Instant) {
+    pub fn sweep(&self, now: Instant) {
         let version = self.gateway.keys_version();
         if self.keys_version.replace(version) != version {
             self.server.borrow_mut().on_access_changed();
@@ -142,25 +143,26 @@ impl Dns {
         }
     }
 
-    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+    /// When the server next has work that no request triggers.
+    pub fn next_timeout(&self) -> Option<Instant> {
         self.server.borrow().next_timeout()
     }
 
     /// Returns whether the core may sleep. If it may, the next question wakes it.
-    pub(crate) fn prepare_sleep(&self) -> bool {
+    pub fn prepare_sleep(&self) -> bool {
         let mut udp = self.udp.borrow_mut();
         udp.as_mut().is_none_or(UdpServer::prepare_sleep)
     }
 
     /// Closes the sockets, so that resolvers fail over to another node at once.
-    pub(crate) fn stop(&self) {
+    pub fn stop(&self) {
         self.udp.take();
         self.tcp.take();
         self.watcher.take();
     }
 
     /// Adds the DNS counters to `stats`.
-    pub(crate) fn add_stats(&self, stats: &mut Stats) {
+    pub fn add_stats(&self, stats: &mut Stats) {
         let server = self.server.borrow();
         let counts = server.counts();
         stats.dns_answered += counts.answered;

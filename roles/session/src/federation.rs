@@ -15,6 +15,8 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use rollcall_base::config::Advertise;
+use rollcall_base::runtime::admin_client::AdminClient;
 use rollcall_core::client::{
     ClientIdentity, ClientMachine, PUSH_BYTES_MAX, RegistrationKey, ServerEvent,
 };
@@ -33,16 +35,13 @@ use rollcall_io::log_limit::LogLimiter;
 use rollcall_io::tcp_client::OutboundConnection;
 use rollcall_io::tls::TlsClientFiles;
 
-use crate::config::Advertise;
-use crate::runtime::admin_client::AdminClient;
-
 /// The largest receive buffer that is retained between lists.
 const BUFFER_RETAINED_BYTES: usize = 256 << 10;
 /// The path at which a node lists the session servers, as `host:port;host:port`.
 const SERVERS_PATH: &str = "/api/servers/query";
 
 /// The connections of one core to all remote data centers.
-pub(crate) struct Federation {
+pub struct Federation {
     /// The application name that this node reports to remote servers.
     app: Name,
     /// The certificate authority and client certificate for servers that use TLS.
@@ -101,11 +100,7 @@ enum CenterState {
 
 impl Federation {
     /// Starts without data centers. Received lists wake the worker.
-    pub(crate) fn new(
-        wake_handle: WakeHandle,
-        data_center: &str,
-        trust: Option<TlsClientFiles>,
-    ) -> Self {
+    pub fn new(wake_handle: WakeHandle, data_center: &str, trust: Option<TlsClientFiles>) -> Self {
         Self {
             trust,
             app: format!("rollcall of {data_center}").into(),
@@ -121,7 +116,7 @@ impl Federation {
     }
 
     /// Sets the remote data centers and their servers.
-    pub(crate) fn set_centers(&mut self, centers: Vec<Center>) {
+    pub fn set_centers(&mut self, centers: Vec<Center>) {
         for connection in self.connections.values() {
             connection.servers.take();
         }
@@ -141,7 +136,7 @@ impl Federation {
     }
 
     /// Subscribes to a service in a data center, whose servers may be configured later.
-    pub(crate) fn subscribe(&mut self, center: &Name, service: DataInfoId) {
+    pub fn subscribe(&mut self, center: &Name, service: DataInfoId) {
         let connection = Rc::clone(self.connection(center));
         let subscriber = subscriber(service);
         connection
@@ -150,7 +145,7 @@ impl Federation {
     }
 
     /// Unsubscribes from a service in a data center.
-    pub(crate) fn unsubscribe(&mut self, center: &Name, service: &DataInfoId) {
+    pub fn unsubscribe(&mut self, center: &Name, service: &DataInfoId) {
         let connection = Rc::clone(self.connection(center));
         let subscriber = subscriber(service.clone());
         connection.change(|client, now| client.unregister(now.monotonic, &subscriber));
@@ -178,12 +173,12 @@ impl Federation {
     }
 
     /// Whether nothing is queued for the worker.
-    pub(crate) fn is_idle(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.inbox.lists.borrow().is_empty() && !self.inbox.has_status_change.get()
     }
 
     /// Takes the received lists.
-    pub(crate) fn take_lists(&self) -> Vec<CenterList> {
+    pub fn take_lists(&self) -> Vec<CenterList> {
         self.inbox
             .waiting
             .borrow_mut()
@@ -194,12 +189,12 @@ impl Federation {
     }
 
     /// Whether the set of unreachable data centers may have changed since the last call.
-    pub(crate) fn take_status_change(&self) -> bool {
+    pub fn take_status_change(&self) -> bool {
         self.inbox.has_status_change.take()
     }
 
     /// A message that names the unreachable data centers, if there are any.
-    pub(crate) fn degraded_reason(&self) -> Option<String> {
+    pub fn degraded_reason(&self) -> Option<String> {
         let unreachable: Vec<_> = self
             .unreachable()
             .map(|connection| &*connection.center)
@@ -211,12 +206,12 @@ impl Federation {
     }
 
     /// The number of unreachable data centers.
-    pub(crate) fn unreachable_count(&self) -> usize {
+    pub fn unreachable_count(&self) -> usize {
         self.unreachable().count()
     }
 
     /// The number of subscriptions in all data centers.
-    pub(crate) fn subscription_count(&self) -> usize {
+    pub fn subscription_count(&self) -> usize {
         self.connections
             .values()
             .map(|connection| connection.subscription_count())

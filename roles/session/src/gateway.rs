@@ -32,6 +32,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_base::http::access::AccessPolicy;
 use rollcall_core::gateway::Guard;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -49,18 +50,18 @@ use rollcall_io::grpc::GrpcSendQueue;
 use rollcall_io::net::{Admission, CloseReason, SocketEndedBy};
 use slab::Slab;
 
-use crate::http::access::AccessPolicy;
-use crate::session::permissions::SharedGuard;
+use crate::permissions::SharedGuard;
 use config::ServedConfigs;
 use control::ControlClient;
 use leases::LeaseDriver;
 use service_lists::ServiceScans;
 
-pub(crate) use connection::{Endpoints, GatewayConnection, GatewayEvent};
+pub use connection::GatewayEvent;
+pub(crate) use connection::{Endpoints, GatewayConnection};
 pub(crate) use http_error::HttpError;
-pub(crate) use leases::LeaseRoute;
+pub use leases::LeaseRoute;
 pub(crate) use list::{ListSink, ListUpdate};
-pub(crate) use stored::StoredInstances;
+pub use stored::StoredInstances;
 pub(crate) use watcher::ListWatcher;
 
 /// The most events of one connection that are handled before other connections get their turn.
@@ -79,13 +80,14 @@ pub(crate) struct GatewayOptions {
 }
 
 /// The virtual connections of one core.
-pub(crate) struct Gateway {
+pub struct Gateway {
     pub(crate) core: CoreId,
     /// Wakes the worker when there is something to handle.
     pub(crate) wake_handle: WakeHandle,
     pub(crate) admission: Arc<Admission>,
     pub(crate) names: RefCell<Interner>,
-    pub(crate) control: ControlClient,
+    /// Sends requests to the control executor.
+    pub control: ControlClient,
     zone: Name,
     visibility: Visibility,
     access: AccessPolicy,
@@ -193,14 +195,15 @@ impl Gateway {
         (connection.id == id).then(|| Rc::clone(connection))
     }
 
-    pub(crate) fn close(&self, id: ConnectId, ended_by: SocketEndedBy) {
+    /// Closes a connection, if it is still open.
+    pub fn close(&self, id: ConnectId, ended_by: SocketEndedBy) {
         if let Some(connection) = self.find(id) {
             connection.outbox.close(ended_by);
         }
     }
 
     /// The details of a connection that the session does not track, for admin queries.
-    pub(crate) fn connection_details(&self, id: ConnectId) -> TransportInfo {
+    pub fn connection_details(&self, id: ConnectId) -> TransportInfo {
         let Some(connection) = self.find(id) else {
             return TransportInfo::default();
         };
@@ -214,17 +217,18 @@ impl Gateway {
     }
 
     /// The number of open connections.
-    pub(crate) fn connections(&self) -> usize {
+    pub fn connections(&self) -> usize {
         self.connections.borrow().len()
     }
 
-    pub(crate) fn open_connections(&self) -> Vec<ConnectId> {
+    /// The ids of the connections on this core.
+    pub fn open_connections(&self) -> Vec<ConnectId> {
         let connections = self.connections.borrow();
         connections.iter().map(|(_, it)| it.id).collect()
     }
 
     /// The number of malformed or refused requests.
-    pub(crate) fn refused(&self) -> u64 {
+    pub fn refused(&self) -> u64 {
         self.refused_count.get()
     }
 
@@ -242,13 +246,13 @@ impl Gateway {
     }
 
     /// Takes the connections that have queued events.
-    pub(crate) fn take_ready(&self) -> VecDeque<Rc<GatewayConnection>> {
+    pub fn take_ready(&self) -> VecDeque<Rc<GatewayConnection>> {
         self.ready.take()
     }
 
     /// Passes a connection's events to `handle` in order, until `handle` returns one for lack of
     /// credit.
-    pub(crate) fn drain_events(
+    pub fn drain_events(
         &self,
         connection: &Rc<GatewayConnection>,
         mut handle: impl FnMut(GatewayEvent) -> Result<(), GatewayEvent>,

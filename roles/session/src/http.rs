@@ -30,6 +30,9 @@ use std::rc::Rc;
 
 use hyper::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING};
 use hyper::{Method, StatusCode};
+use rollcall_base::config::redaction::redact_echo;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::{history, reply};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol};
 use rollcall_core::limits;
@@ -38,10 +41,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 use serde_json::json;
 
-use crate::config::redaction::redact_echo;
-use crate::http::params::Params;
-use crate::http::{history, reply};
-use crate::session::gateway::{Gateway, HttpError};
+use crate::gateway::{Gateway, HttpError};
 
 use lists::ListResponder;
 use query::V1Query;

@@ -11,6 +11,9 @@ use std::rc::Rc;
 use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
 use hyper::http::uri::Authority;
 use hyper::{Method, StatusCode};
+use rollcall_base::config::redaction::redact_url;
+use rollcall_base::http::{is_v1_path, reply};
+use rollcall_base::runtime::port_hint::PortHint;
 use rollcall_core::gateway::Protocol;
 use rollcall_core::protocol::http::ParameterError;
 use rollcall_core::protocol::nacos::{ContextPath, Form, context_path};
@@ -18,10 +21,6 @@ use rollcall_io::http::{
     Admitted, HandoffChannel, Http2Connection, HttpBody, HttpCapacity, HttpListener, HttpRefusal,
     HttpRequest, HttpResponse, HttpServer, HttpService, OverTls, RequestHead, Urgency,
 };
-
-use crate::config::redaction::redact_url;
-use crate::http::{is_v1_path, reply};
-use crate::runtime::port_hint::PortHint;
 
 use super::gateway::{Gateway, HttpError};
 use super::http::{self, HttpApi, V1Call};
@@ -35,13 +34,13 @@ impl From<ParameterError> for HttpError {
 
 /// Where the HTTP connections of one core come from.
 #[derive(Debug)]
-pub(crate) struct HttpSources {
+pub struct HttpSources {
     /// Empty if the Nacos HTTP port is off.
-    pub(crate) listeners: Vec<HttpListener>,
+    pub listeners: Vec<HttpListener>,
     /// Receives the connections that request `/v1` paths on the admin port.
-    pub(crate) from_admin_port: HandoffChannel,
+    pub from_admin_port: HandoffChannel,
     /// The limits that all cores share.
-    pub(crate) capacity: HttpCapacity,
+    pub capacity: HttpCapacity,
 }
 
 /// The request router of the port.

@@ -1,12 +1,15 @@
 //! The session role: the protocol front ends that clients connect to.
+//!
+//! This crate is internal to the `rollcall` binary and may change in any release.
+#![forbid(unsafe_code)]
 
-pub(crate) mod apis;
-pub(crate) mod bolt;
+pub mod apis;
+pub mod bolt;
 pub mod connections;
-pub(crate) mod dns;
-pub(crate) mod federation;
-pub(crate) mod gateway;
-pub(crate) mod http;
+pub mod dns;
+pub mod federation;
+pub mod gateway;
+mod http;
 mod http_port;
-pub(crate) mod nacos;
-pub(crate) mod permissions;
+mod nacos;
+pub mod permissions;

@@ -33,6 +33,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rollcall_base::runtime::messages::ClusterTopology;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal};
 use rollcall_core::limits;
@@ -54,8 +55,7 @@ use rollcall_io::http::Http2Connection;
 use rollcall_io::net::{CloseReason, NetOptions, SocketEndedBy, TransportKind};
 use rollcall_io::tls::PeerCertificate;
 
-use crate::runtime::messages::ClusterTopology;
-use crate::session::gateway::{Gateway, GatewayConnection, GatewayEvent};
+use crate::gateway::{Gateway, GatewayConnection, GatewayEvent};
 use polls::Pollers;
 
 pub(crate) use config::body_bytes_max;
@@ -63,7 +63,7 @@ pub(crate) use http::error_response;
 pub(crate) use router::allowed_methods;
 
 /// The Nacos clients of one core.
-pub(crate) struct Nacos {
+pub struct Nacos {
     gateway: Rc<Gateway>,
     /// The client addresses whose requests are logged.
     traced_clients: Arc<[IpAddr]>,
@@ -103,7 +103,7 @@ impl Nacos {
     }
 
     /// Reads the stored settings that requests depend on, at startup and after each change.
-    pub(crate) fn on_settings(&self, meta: &MetaState) {
+    pub fn on_settings(&self, meta: &MetaState) {
         // The clients of an upgraded registry may use names that earlier releases accepted.
         let is_new = time_scale::current(meta) == TimeScale::Milliseconds;
         self.checks_names
@@ -145,20 +145,20 @@ impl Nacos {
     }
 
     /// Reads from the gRPC connections. Returns false if there was no input.
-    pub(crate) fn poll_grpc(&self, now: Now) -> bool {
+    pub fn poll_grpc(&self, now: Now) -> bool {
         let mut server = self.server.borrow_mut();
         server.as_mut().is_some_and(|server| server.poll(now))
     }
 
     /// Writes the pending output of the gRPC connections.
-    pub(crate) fn flush(&self) {
+    pub fn flush(&self) {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.flush();
         }
     }
 
     /// Adds the traffic of the gRPC connections to `stats`.
-    pub(crate) fn add_traffic_stats(&self, stats: &mut Stats) {
+    pub fn add_traffic_stats(&self, stats: &mut Stats) {
         if let Some(server) = &*self.server.borrow() {
             server.report_traffic(stats);
         }
@@ -166,7 +166,7 @@ impl Nacos {
 
     /// Asks a client to reconnect to `host:port`. A client that ignores this is disconnected
     /// shortly afterwards.
-    pub(crate) fn redirect(&self, id: ConnectId, to: &str) {
+    pub fn redirect(&self, id: ConnectId, to: &str) {
         let (Some(connection), Some((host, port))) = (self.gateway.find(id), to.rsplit_once(':'))
         else {
             return self
@@ -179,7 +179,7 @@ impl Nacos {
     }
 
     /// Sets the peer nodes, for the server list.
-    pub(crate) fn set_peers(&self, peers: Arc<ClusterTopology>) {
+    pub fn set_peers(&self, peers: Arc<ClusterTopology>) {
         self.peers.replace(Some(peers));
     }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_base::runtime::node_guard::NodeGuard;
 use rollcall_core::auth::ANONYMOUS;
 use rollcall_core::gateway::{ConnectionIdentity, Credential, Guard, Principal, Refusal};
 use rollcall_core::history::Cause;
@@ -17,14 +18,12 @@ use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::{ClientResponse, ReplyTo};
 use rollcall_core::session::{RefusalReason, Session};
 
-use crate::runtime::node_guard::NodeGuard;
-
 /// The guard that all front ends of one core share.
 pub(crate) type SharedGuard = Rc<RefCell<Guard>>;
 
 /// The identities of a core's Bolt connections.
 #[derive(Debug, Default)]
-pub(crate) struct BoltPermissions {
+pub struct BoltPermissions {
     guard: SharedGuard,
     pub(super) node_guard: Arc<NodeGuard>,
     /// The connections that presented a credential or have scoped ids. Bounded by the connections.
@@ -43,7 +42,7 @@ struct BoltClient {
 
 impl BoltPermissions {
     /// Creates a table that checks requests with these guards.
-    pub(crate) fn new(guard: SharedGuard, node_guard: Arc<NodeGuard>) -> Self {
+    pub fn new(guard: SharedGuard, node_guard: Arc<NodeGuard>) -> Self {
         Self {
             guard,
             node_guard,
@@ -65,7 +64,7 @@ impl BoltPermissions {
     }
 
     /// The principals of each connection.
-    pub(crate) fn principals(&self) -> BTreeMap<ConnectId, Vec<Principal>> {
+    pub fn principals(&self) -> BTreeMap<ConnectId, Vec<Principal>> {
         let all = |client: &BoltClient| client.identity.principals().cloned().collect();
         self.clients.iter().map(|(&id, it)| (id, all(it))).collect()
     }

@@ -9,10 +9,10 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::cli::args::{KeyPermissions, TimeScale};
+use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
 use crate::cli::status::{self, ClusterStatus, StatusError};
-use crate::runtime::admin_client::AdminClient;
 
 /// The interval at which progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ struct RecoveryResponse {
     unsure: u64,
 }
 
-impl AdminClient {
+impl CommandClient {
     /// Drains a node, and reports progress until it holds no slots.
     pub fn drain(&self, node: &str) -> Result<(), Error> {
         self.post_change(&format!("/api/cluster/drain?node={}", escaped(node)))?;

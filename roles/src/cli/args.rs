@@ -17,12 +17,12 @@ use std::time::Duration;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
+use rollcall_base::config::{HTTP_VARIABLE, units};
 use rollcall_core::auth::AdminRole;
 use serde::Deserialize;
 
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
-use crate::config::{HTTP_VARIABLE, units};
 
 pub use configs::{ConfigsCommand, EntryArgs, ImportArgs, ListArgs, OnConflict, SetArgs};
 pub use flags::Flags;

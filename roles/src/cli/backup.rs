@@ -5,18 +5,18 @@ mod file;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use rollcall_admin::configs::import::ImportAction;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use crate::admin::configs::import::ImportAction;
 use crate::cli::args::OnConflict;
+use crate::cli::client::CommandClient;
 use crate::cli::configs::upload;
 use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::AdminClient;
 use file::{BackupFile, OMITTED, VALUES};
 
 /// The path for backing up and restoring the operator settings.
@@ -26,7 +26,7 @@ const BACKUP: &str = "/api/operators";
 const KEY_BATCH_BYTES_MAX: usize = 64 << 10;
 
 /// The node's backup. It is received whole first, so that a failure prints nothing.
-pub fn back_up(client: &AdminClient, with_configs: bool) -> Result<Output, StatusError> {
+pub fn back_up(client: &CommandClient, with_configs: bool) -> Result<Output, StatusError> {
     let query = if with_configs { "" } else { "?configs=false" };
     let json = client.request("GET", &format!("{BACKUP}{query}"), "")?;
     let sections: BTreeMap<String, Vec<IgnoredAny>> = client.parse(&json)?;
@@ -45,7 +45,7 @@ pub fn back_up(client: &AdminClient, with_configs: bool) -> Result<Output, Statu
 /// Restores a file, and returns the confirmation. The configuration entries come last, after the
 /// keys that protect them.
 pub fn restore(
-    client: &AdminClient,
+    client: &CommandClient,
     path: &Path,
     with_configs: bool,
 ) -> Result<Output, StatusError> {
@@ -90,7 +90,7 @@ fn read(path: &Path) -> Result<BackupFile, String> {
 
 /// Returns the number of settings. They may be too large for one request, so they are sent in batches.
 fn restore_settings(
-    client: &AdminClient,
+    client: &CommandClient,
     sections: &BTreeMap<String, Vec<Value>>,
 ) -> Result<usize, StatusError> {
     let total: usize = sections.values().map(Vec::len).sum();

@@ -17,13 +17,13 @@ use rcgen::{
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, RevokedCertParams, SerialNumber,
 };
+use rollcall_base::runtime::printable::printable;
 use rollcall_core::encoding::pem;
 use rollcall_io::clock::Clock;
 use rollcall_io::tls::{IssuedCertificate, organization};
 use time::{Duration, OffsetDateTime};
 
 use crate::cli::output::{Output, warn};
-use crate::runtime::printable::printable;
 use ledger::Ledger;
 
 /// The validity of an authority.

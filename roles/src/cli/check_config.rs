@@ -1,8 +1,9 @@
 //! `rollcall check-config`: prints the effective settings, unless a node would refuse to start with them.
 
+use rollcall_base::config::Config;
+
 use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
-use crate::config::Config;
 use crate::node::{StartError, preflight};
 
 /// The settings as TOML or JSON. Unless `is_strict`, what depends on this host or user is only a

@@ -16,16 +16,16 @@ use clap::Command;
 use clap_complete::Shell;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};
 use clap_complete::env::{Elvish, EnvCompleter, Fish, Powershell, Zsh};
+use rollcall_admin::configs::record::DEFAULT_GROUP;
+use rollcall_base::config::{Config, HTTP_VARIABLE};
 use rollcall_core::meta::config::DEFAULT_NAMESPACE;
 use serde_json::Value;
 
-use crate::admin::configs::record::DEFAULT_GROUP;
 use crate::cli::args::{ServiceName, help};
+use crate::cli::client::CommandClient;
 use crate::cli::connect::{self, Listener};
 use crate::cli::status::{self, StatusError};
 use crate::cli::{configs, instance};
-use crate::config::{Config, HTTP_VARIABLE};
-use crate::runtime::admin_client::AdminClient;
 
 /// The environment variable that names the shell requesting a completion.
 pub const VARIABLE: &str = "ROLLCALL_COMPLETE";
@@ -269,7 +269,7 @@ fn is_shell_safe(name: &str) -> bool {
     !name.starts_with(['-', '#']) && name.chars().all(is_plain)
 }
 
-impl AdminClient {
+impl CommandClient {
     /// The clients' hosts or, once a host is fully typed, its addresses with ports.
     fn addresses(&self, prefix: &str) -> Result<BTreeSet<String>, StatusError> {
         let all: Vec<String> = self.request_json("GET", "/connections/query", "")?;

@@ -8,6 +8,8 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 
+use rollcall_admin::configs::{NO_SUCH_ENTRY, record};
+use rollcall_admin::console::figures;
 use rollcall_core::encoding::saved_text::{self, BYTE_ORDER_MARK};
 use rollcall_core::limits;
 use rollcall_core::meta::config::{ConfigKey, DEFAULT_NAMESPACE};
@@ -15,15 +17,13 @@ use rollcall_io::clock::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::admin::configs::{NO_SUCH_ENTRY, record};
-use crate::admin::console::figures;
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::{ConfigsCommand, EntryArgs, ListArgs, SetArgs};
+use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
-use crate::runtime::admin_client::AdminClient;
 
 /// The name that stands for standard input.
 const STANDARD_INPUT: &str = "-";
@@ -71,7 +71,7 @@ impl ConfigsCommand {
     }
 
     /// Runs the command, and returns its result or confirmation.
-    pub fn run(&self, client: &AdminClient) -> Result<Output, Error> {
+    pub fn run(&self, client: &CommandClient) -> Result<Output, Error> {
         match self {
             Self::Get { entry, json } => {
                 let body = request(client, "GET", "/api/config", &entry.key()?, "")?;
@@ -101,7 +101,7 @@ impl EntryArgs {
 
 /// Sends a request about one entry, and returns the body of the response.
 fn request(
-    client: &AdminClient,
+    client: &CommandClient,
     method: &str,
     route: &str,
     key: &ConfigKey,
@@ -118,7 +118,7 @@ fn request(
     }
 }
 
-fn set(client: &AdminClient, args: &SetArgs) -> Result<Output, Error> {
+fn set(client: &CommandClient, args: &SetArgs) -> Result<Output, Error> {
     let key = args.entry.key()?;
     let kind = args.kind.as_deref().map(record::known_kind);
     let kind = kind.transpose().map_err(Error::input)?;
@@ -169,7 +169,7 @@ fn read_content(source: impl Read, name: &str) -> Result<String, String> {
     saved_text::exact_utf8(bytes).map_err(|why| format!("{name} {why}; convert it to UTF-8"))
 }
 
-fn list(client: &AdminClient, args: &ListArgs) -> Result<Output, StatusError> {
+fn list(client: &CommandClient, args: &ListArgs) -> Result<Output, StatusError> {
     let namespace = match args.namespace.as_deref() {
         Some("") => Some(DEFAULT_NAMESPACE),
         other => other,
@@ -214,7 +214,7 @@ fn list(client: &AdminClient, args: &ListArgs) -> Result<Output, StatusError> {
 
 /// The first page of the dataIds that contain `named`, for shell completion.
 pub(super) fn data_ids(
-    client: &AdminClient,
+    client: &CommandClient,
     namespace: &str,
     group: &str,
     named: &str,
@@ -225,7 +225,7 @@ pub(super) fn data_ids(
 }
 
 fn fetch_page(
-    client: &AdminClient,
+    client: &CommandClient,
     filters: [&str; 3],
     after: &str,
 ) -> Result<ParsedPage, StatusError> {

@@ -7,13 +7,14 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rollcall_base::config::{Config, ConfigError, ConfigErrors, TlsMode};
+use rollcall_base::runtime::admin_client::HTTPS;
 use rollcall_core::encoding::saved_text::{trim, unquote};
 
 use crate::cli::args::Flags;
+use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::output::{report, warn};
-use crate::config::{Config, ConfigError, ConfigErrors, TlsMode};
-use crate::runtime::admin_client::{AdminClient, HTTPS};
 
 /// The configuration file of the package and the systemd unit.
 const INSTALLED_FILE: &str = "/etc/rollcall/rollcall.toml";
@@ -71,7 +72,7 @@ fn environment() -> impl Iterator<Item = (String, String)> {
 }
 
 /// A client for the first node that accepts a connection, or else for the last.
-pub fn open(flags: Flags, http: &[String], listener: Listener) -> Result<AdminClient, Error> {
+pub fn open(flags: Flags, http: &[String], listener: Listener) -> Result<CommandClient, Error> {
     let mut nodes = open_all(flags, http, listener)?;
     while nodes.len() > 1
         && let Err(error) = nodes[0].check_reachable()
@@ -87,7 +88,7 @@ pub fn open_all(
     flags: Flags,
     http: &[String],
     listener: Listener,
-) -> Result<Vec<AdminClient>, Error> {
+) -> Result<Vec<CommandClient>, Error> {
     let config = load_for_command(flags.clone())?;
     config.input_warnings.iter().for_each(|it| warn(it));
     let nodes = clients(http, &config, listener);
@@ -101,9 +102,9 @@ pub fn open_all(
 /// The node of the installed configuration file, if none runs at the `default` address.
 fn installed_node(
     mut flags: Flags,
-    default: &AdminClient,
+    default: &CommandClient,
     listener: Listener,
-) -> Option<AdminClient> {
+) -> Option<CommandClient> {
     if !Path::new(INSTALLED_FILE).exists() || default.check_reachable().is_ok() {
         return None;
     }
@@ -115,17 +116,17 @@ fn installed_node(
         report(&format!(
             "using the node at {address}, from {INSTALLED_FILE}"
         ));
-        AdminClient::for_command(address, &config)
+        CommandClient::for_command(address, &config)
     })
 }
 
 /// A client for each address in `http`, or else for the node that `config` describes.
-pub(super) fn clients(http: &[String], config: &Config, listener: Listener) -> Vec<AdminClient> {
+pub(super) fn clients(http: &[String], config: &Config, listener: Listener) -> Vec<CommandClient> {
     let mut addresses: Vec<_> = addresses(http).collect();
     if addresses.is_empty() {
         addresses.push(configured_address(config, listener));
     }
-    let client = |address| AdminClient::for_command(address, config);
+    let client = |address| CommandClient::for_command(address, config);
     addresses.into_iter().map(client).collect()
 }
 

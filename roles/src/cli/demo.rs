@@ -18,10 +18,10 @@ use rollcall_io::signal;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::output::Output;
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::AdminClient;
 
 const SERVICES: [&str; 3] = [
     "com.example.Orders",
@@ -138,7 +138,7 @@ impl Demo {
         let mut nodes: Vec<_> = addresses.iter().map(start).collect::<Result<_, _>>()?;
         let until = Instant::now() + START_TIMEOUT;
         for (address, node) in addresses.iter().zip(&mut nodes) {
-            let client = AdminClient::anonymous(format!("{address}:9615"), None);
+            let client = CommandClient::anonymous(format!("{address}:9615"), None);
             while client.request("GET", "/readyz", "").is_err() {
                 let has_ended = node.0.try_wait().map_err(failed)?.is_some();
                 if has_ended || Instant::now() > until {

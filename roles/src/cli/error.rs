@@ -2,15 +2,16 @@
 
 use std::path::PathBuf;
 
+use rollcall_base::config::ConfigErrors;
+use rollcall_base::runtime::host::HostError;
+
 use crate::cli::certificates::CertificateError;
 use crate::cli::journal::JournalError;
 use crate::cli::output::WriteError;
 use crate::cli::status::StatusError;
-use crate::config::ConfigErrors;
 use crate::node::StartError;
 #[doc(hidden)]
-pub use crate::runtime::exit::Exit;
-use crate::runtime::host::HostError;
+pub use rollcall_base::runtime::exit::Exit;
 
 /// Why the program failed.
 #[derive(Debug, thiserror::Error)]

@@ -5,11 +5,11 @@ use serde::Deserialize;
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::HistoryArgs;
+use crate::cli::client::CommandClient;
 use crate::cli::instance::{Routes, request};
 use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
-use crate::runtime::admin_client::AdminClient;
 
 #[derive(Deserialize)]
 struct ParsedHistory {
@@ -37,7 +37,7 @@ struct ParsedEntry {
 
 impl HistoryArgs {
     /// Fetches the changes, and returns them oldest first.
-    pub fn run(&self, client: &AdminClient) -> Result<Output, StatusError> {
+    pub fn run(&self, client: &CommandClient) -> Result<Output, StatusError> {
         let json = self.fetch(client)?;
         let history: ParsedHistory = client.parse(&json)?;
         if !history.unanswered.is_empty() {
@@ -59,7 +59,7 @@ impl HistoryArgs {
         Ok(table(head, history.entries.into_iter().map(row)))
     }
 
-    fn fetch(&self, client: &AdminClient) -> Result<String, StatusError> {
+    fn fetch(&self, client: &CommandClient) -> Result<String, StatusError> {
         let mut query = format!("limit={}", self.limit);
         for (name, value) in [
             ("group", &self.group),

@@ -3,17 +3,17 @@
 mod digest;
 mod registrations;
 
+use rollcall_admin::{Registration, RegistrationList, ServiceEntry};
 use rollcall_core::model::names::DataInfoId;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::admin::{Registration, RegistrationList, ServiceEntry};
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::{ServiceListArgs, ServiceName};
+use crate::cli::client::CommandClient;
 use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
-use crate::runtime::admin_client::AdminClient;
 use registrations::RegistrationRows;
 
 /// The response of `/api/services`.
@@ -43,7 +43,7 @@ struct ParsedConnection {
     node: Option<String>,
 }
 
-impl AdminClient {
+impl CommandClient {
     /// One line for each matching service.
     pub fn list(&self, args: &ServiceListArgs) -> Result<Output, StatusError> {
         let path = path_with(

@@ -5,16 +5,17 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_base::runtime::admin_client::AdminResponse;
 use rollcall_core::model::names::DataInfoId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::{InstanceArgs, InstanceCommand, OverrideArgs, ServiceName};
+use crate::cli::client::CommandClient;
 use crate::cli::output::Output;
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
-use crate::runtime::admin_client::{AdminClient, AdminResponse};
 
 /// How an admin port that does not serve `/v1` begins its 404. Any other 404 is about the instance.
 const NO_SUCH_PATH: &str = "no such path on this port";
@@ -79,7 +80,7 @@ impl InstanceCommand {
     }
 
     /// Runs the command, and returns its result or confirmation.
-    pub fn run(&self, client: &AdminClient) -> Result<Output, StatusError> {
+    pub fn run(&self, client: &CommandClient) -> Result<Output, StatusError> {
         match self {
             Self::List { service, json, .. } => list(client, service, *json),
             Self::Offline(target) => set(client, target, json!({ "enabled": false }), "is offline"),
@@ -112,7 +113,7 @@ impl InstanceCommand {
 }
 
 fn set(
-    client: &AdminClient,
+    client: &CommandClient,
     target: &OverrideArgs,
     mut change: Value,
     result: &str,
@@ -134,7 +135,7 @@ fn confirmation(instance: &InstanceArgs, result: &str) -> Output {
 
 /// The instances of a service, and the JSON in which they came.
 pub(super) fn fetch(
-    client: &AdminClient,
+    client: &CommandClient,
     service: &ServiceName,
 ) -> Result<(Vec<ParsedInstance>, String), StatusError> {
     let (name, scope) = (escaped(&service.service), scope(service));
@@ -146,7 +147,11 @@ pub(super) fn fetch(
     Ok((client.parse::<InstanceList>(&json)?.instances, json))
 }
 
-fn list(client: &AdminClient, service: &ServiceName, as_json: bool) -> Result<Output, StatusError> {
+fn list(
+    client: &CommandClient,
+    service: &ServiceName,
+    as_json: bool,
+) -> Result<Output, StatusError> {
     let (instances, json) = fetch(client, service)?;
     if as_json {
         return Ok(Output::json(&json));
@@ -177,7 +182,7 @@ fn list(client: &AdminClient, service: &ServiceName, as_json: bool) -> Result<Ou
     Ok(table(head, rows))
 }
 
-fn list_overrides(client: &AdminClient, as_json: bool) -> Result<Output, StatusError> {
+fn list_overrides(client: &CommandClient, as_json: bool) -> Result<Output, StatusError> {
     let json = client.request("GET", "/api/instances/overrides", "")?;
     let OverrideList { overrides } = client.parse(&json)?;
     if as_json {
@@ -248,7 +253,7 @@ fn change_routes(instance: &InstanceArgs, admin_action: &str, v1_method: &'stati
 
 /// Sends a request to the API that admits this client, and returns the body of the response.
 pub(super) fn request(
-    client: &AdminClient,
+    client: &CommandClient,
     routes: &Routes,
     body: &str,
 ) -> Result<String, StatusError> {

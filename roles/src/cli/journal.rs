@@ -10,6 +10,7 @@ mod tests;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use rollcall_base::data::recovery::{self, CURRENT, JOURNAL};
 use rollcall_core::data::journal::JournalFile;
 use rollcall_core::data::journal::manifest::{CurrentGeneration, Manifest, ManifestError};
 use rollcall_core::data::journal::record::{JournalEntry, Record};
@@ -23,8 +24,6 @@ use rollcall_core::model::version::DatumVersion;
 use rollcall_core::support::tables::Seed;
 use rollcall_io::file::{DiskError, JournalFolder, read_if_exists};
 use rollcall_io::host;
-
-use crate::data::recovery::{self, CURRENT, JOURNAL};
 
 /// The number of attempts to read a shard that a node is compacting. A read is faster than the
 /// writes that trigger a compaction, so few are needed.

@@ -5,9 +5,9 @@
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 
-use crate::config::redaction::redact;
-use crate::runtime::log;
-use crate::runtime::printable::{printable, printable_json};
+use rollcall_base::config::redaction::redact;
+use rollcall_base::runtime::log;
+use rollcall_base::runtime::printable::{printable, printable_json};
 
 /// Standard output cannot be written.
 #[derive(Debug)]

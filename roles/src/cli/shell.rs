@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceName;
+use crate::cli::client::CommandClient;
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::AdminClient;
 
 pub use nodes::Nodes;
 pub use publish::publish;
@@ -18,7 +18,7 @@ pub use subscribe::subscribe;
 /// The delay before a request is retried that no node could serve.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-impl AdminClient {
+impl CommandClient {
     /// The names of all services of a group.
     pub fn services(&self, group: &str) -> Result<Vec<String>, StatusError> {
         let group = escaped(group);

@@ -9,6 +9,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
+use rollcall_base::config::Advertise;
+use rollcall_base::http::params;
 use rollcall_core::client::{
     ClientIdentity, ClientMachine, PUSH_BYTES_MAX, RegistrationKey, ServerEvent,
 };
@@ -21,11 +23,9 @@ use rollcall_io::host::random;
 use serde_json::{Value, json};
 
 use crate::cli::admin_commands::escaped;
+use crate::cli::client::CommandClient;
 use crate::cli::output::{Output, report, warn};
 use crate::cli::status::StatusError;
-use crate::config::Advertise;
-use crate::http::params;
-use crate::runtime::admin_client::AdminClient;
 
 /// The HTTP port of a session server.
 const HTTP_PORT: u16 = 9603;
@@ -84,7 +84,7 @@ fn parse_id(text: &str) -> Result<DataInfoId, StatusError> {
 }
 
 /// The HTTP port of one session server. It gets none of our credentials.
-struct SessionServer(AdminClient);
+struct SessionServer(CommandClient);
 
 impl SessionServer {
     fn new(text: &str) -> Result<Self, StatusError> {
@@ -100,7 +100,7 @@ impl SessionServer {
             true => format!("[{host}]:{port}"),
             false => format!("{host}:{port}"),
         };
-        Ok(Self(AdminClient::anonymous(address, None)))
+        Ok(Self(CommandClient::anonymous(address, None)))
     }
 
     /// The body of a response, or `None` if the server does not have the path.

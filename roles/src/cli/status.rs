@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_base::runtime::release::Release;
 use serde::Deserialize;
 
+use crate::cli::client::CommandClient;
 use crate::cli::output::Output;
 use crate::cli::table::table;
-use crate::runtime::admin_client::AdminClient;
-use crate::runtime::release::Release;
 
-pub use crate::runtime::admin_client::Error as StatusError;
+pub use rollcall_base::runtime::admin_client::Error as StatusError;
 
 /// The response of `/api/cluster`.
 #[derive(Debug, Deserialize)]
@@ -186,7 +186,7 @@ pub(crate) struct ParsedCounts {
 }
 
 /// Fetches the status from a node.
-pub fn fetch(node: &AdminClient) -> Result<ClusterStatus, StatusError> {
+pub fn fetch(node: &CommandClient) -> Result<ClusterStatus, StatusError> {
     let json = node.request("GET", "/api/cluster", "")?;
     let status: ClusterStatus = node.parse(&json)?;
     Ok(ClusterStatus { json, ..status })

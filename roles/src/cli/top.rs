@@ -16,9 +16,9 @@ use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use rollcall_io::signal;
 
+use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::AdminClient;
 
 use sample::TopSample;
 use view::{TopOptions, TopView};
@@ -43,7 +43,7 @@ enum TopEvent {
 
 /// Runs the interactive view until the user quits. Prints one view as text if `once` is set or
 /// standard output is not a terminal, and one sample as JSON if `json` is set.
-pub fn show(client: AdminClient, once: bool, json: bool) -> Result<(), Error> {
+pub fn show(client: CommandClient, once: bool, json: bool) -> Result<(), Error> {
     let options = TopOptions::default();
     let first = TopSample::fetch(&client, &options)?;
     if json {
@@ -83,7 +83,7 @@ impl TopSession {
         }
     }
 
-    fn run(mut self, client: AdminClient) -> Result<(), Error> {
+    fn run(mut self, client: CommandClient) -> Result<(), Error> {
         let (sender, events) = mpsc::sync_channel(EVENTS_MAX);
         let by_signal = sender.clone();
         signal::on_stop(move || drop(by_signal.send(TopEvent::Stop))).map_err(Error::Output)?;
@@ -197,7 +197,7 @@ impl TopSession {
 }
 
 /// Starts a thread that fetches a sample for each message on the returned channel.
-fn spawn_sampler(client: AdminClient, sender: SyncSender<TopEvent>) -> SyncSender<TopOptions> {
+fn spawn_sampler(client: CommandClient, sender: SyncSender<TopEvent>) -> SyncSender<TopOptions> {
     let (requests, receiver) = mpsc::sync_channel::<TopOptions>(1);
     thread::spawn(move || {
         let result = receiver

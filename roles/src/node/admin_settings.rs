@@ -13,6 +13,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_channel::oneshot;
+use rollcall_admin::{Pending, ProposalError, ProposalOutcome, QueryError};
+use rollcall_base::config::Config;
+use rollcall_base::runtime::messages::ToCore;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::cluster::link::Backoff;
 use rollcall_core::limits;
@@ -21,12 +24,9 @@ use rollcall_core::meta::config::ConfigCommand;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
 use rollcall_io::executor::rt;
 use rollcall_io::host;
+use rollcall_meta::store::SettingsStore;
 
-use crate::admin::{Pending, ProposalError, ProposalOutcome, QueryError};
-use crate::config::Config;
-use crate::meta::store::SettingsStore;
 use crate::node::core_client::{CoreClient, CoreReplies, total_affected};
-use crate::runtime::messages::ToCore;
 use config_writer::ConfigWriter;
 
 /// How long a stopping node waits for its settings to be saved.

@@ -16,6 +16,11 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rollcall_admin::{LargeResponsePermit, NodeFacts, NodePhase, overrides};
+use rollcall_base::runtime::log;
+use rollcall_base::runtime::messages::{ToControl, ToCore};
+use rollcall_base::runtime::systemd;
+use rollcall_base::runtime::tls::NodeTls;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::membership::{Event, Problem};
 use rollcall_core::meta::stop::{StopProgress, StopSequence, StopStage};
@@ -24,14 +29,9 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::{Wakeup, rt};
 use rollcall_io::signal::{Signals, StopRequest};
 
-use crate::admin::{LargeResponsePermit, NodeFacts, NodePhase, overrides};
 use crate::node::admin_settings::{AdminSettings, FINAL_SAVE_TIMEOUT};
 use crate::node::core_client::CoreClient;
 use crate::node::membership::{ClusterMember, LocalNode};
-use crate::runtime::log;
-use crate::runtime::messages::{ToControl, ToCore};
-use crate::runtime::systemd;
-use crate::runtime::tls::NodeTls;
 use cluster_ports::PeerPorts;
 use core_health::CoreHealth;
 use stored_writes::StoredWrites;
@@ -197,7 +197,7 @@ impl Control {
             events.into_iter().for_each(|event| member.handle(event));
         }
         for ending in endings {
-            let node: Rc<dyn crate::admin::AdminNode> = Rc::clone(self) as _;
+            let node: Rc<dyn rollcall_admin::AdminNode> = Rc::clone(self) as _;
             rt::spawn(async move { overrides::end(&node, &ending).await });
         }
         for (core, number, request) in requests {

@@ -8,13 +8,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_channel::oneshot;
+use rollcall_admin::QueryError;
+use rollcall_base::runtime::messages::{MeshMessage, Ticket, ToControl, ToCore};
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::CoreId;
 use rollcall_io::clock::Clock;
 use rollcall_io::mesh::{Mesh, MeshAddress};
-
-use crate::admin::QueryError;
-use crate::runtime::messages::{MeshMessage, Ticket, ToControl, ToCore};
 
 /// A core that does not reply within this time is reported as unresponsive.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);

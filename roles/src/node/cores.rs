@@ -5,6 +5,8 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use rollcall_base::runtime::messages::MeshMessage;
+use rollcall_base::runtime::systemd;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
 use rollcall_io::executor::{self, CoreAssignment, RunningCore, Wakeup};
@@ -13,16 +15,14 @@ use rollcall_io::listener::{RefusedPort, Refuser};
 use rollcall_io::mesh::Mesh;
 use rollcall_io::net::{Net, NetOptions};
 use rollcall_io::signal;
+use rollcall_session::apis::ClientApis;
+use rollcall_session::dns::Dns;
+use rollcall_session::federation::Federation;
+use rollcall_session::permissions::BoltPermissions;
 
 use super::{CorePlan, StartError};
 use crate::node::ports::ClientListeners;
 use crate::node::worker::{CoreLinks, CoreTransport, Frontends, Worker};
-use crate::runtime::messages::MeshMessage;
-use crate::runtime::systemd;
-use crate::session::apis::ClientApis;
-use crate::session::dns::Dns;
-use crate::session::federation::Federation;
-use crate::session::permissions::BoltPermissions;
 
 /// How often startup checks for signals while the cores replay their journals.
 const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,10 +1,10 @@
 //! Starts the history of a node.
 
+use rollcall_base::config::Config;
+use rollcall_base::data::history::{HistoryOptions, HistoryStore};
 use rollcall_core::history::BlockPool;
 
 use super::{CorePlan, StartError, control};
-use crate::config::Config;
-use crate::data::history::{HistoryOptions, HistoryStore};
 
 /// Returns `None` if the history is off.
 pub(super) fn start(config: &Config, plan: &CorePlan) -> Result<Option<HistoryStore>, StartError> {

@@ -29,6 +29,7 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use rollcall_base::config::{Config, NodeConfig};
 use rollcall_core::cluster::link::{Advertised, LinkPurpose, NodeIdentity, ProtocolRange, Roles};
 use rollcall_core::meta::MetaState;
 use rollcall_core::meta::bootstrap::BootstrapConfig;
@@ -38,10 +39,9 @@ use rollcall_core::meta::membership::{Membership, MembershipOptions};
 use rollcall_io::executor::{self, RunningCore};
 use rollcall_io::links::{LinkEndpoint, LinkInfo, LinkObserver, LinkService, Links, PeerListener};
 use rollcall_io::tls::LinkTls;
+use rollcall_meta::dialer::MetaDialer;
+use rollcall_meta::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
 
-use crate::config::{Config, NodeConfig};
-use crate::meta::dialer::MetaDialer;
-use crate::meta::raft::{RaftFile, RaftHandle, RaftOptions, RaftTimings};
 use crate::node::cores::Recovered;
 
 pub(crate) use local_node::LocalNode;

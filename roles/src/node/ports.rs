@@ -4,18 +4,17 @@ use std::io::{self, ErrorKind};
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;
 
+use rollcall_admin::Role;
+use rollcall_base::config::{Config, Listen, ListenOrOff};
+use rollcall_base::runtime::memory_shares::MemoryShares;
+use rollcall_base::runtime::tls::NodeTls;
 use rollcall_core::limits;
 use rollcall_io::host::memory_bytes;
 use rollcall_io::http::{HandoffChannel, HttpCapacity, HttpLimits, HttpListener};
 use rollcall_io::listener::{self, BoundPort, ListenError};
 use rollcall_io::net::{Admission, ConnectionLimits};
 use rollcall_io::udp_server::UdpServerSockets;
-
-use crate::admin::Role;
-use crate::config::{Config, Listen, ListenOrOff};
-use crate::runtime::memory_shares::MemoryShares;
-use crate::runtime::tls::NodeTls;
-use crate::session::apis::{ApiListeners, HttpSources};
+use rollcall_session::apis::{ApiListeners, HttpSources};
 
 /// How many system-assigned ports are tried if the port is taken on the second loopback address.
 const PORT_ATTEMPTS_MAX: usize = 16;

@@ -4,17 +4,17 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use rollcall_base::config::Config;
+use rollcall_base::runtime::tls::NodeTls;
+use rollcall_base::runtime::{host, keys};
 use rollcall_io::file::{DataDirectory, LockError};
 use rollcall_io::listener::{self, ListenError};
+use rollcall_meta::raft::RaftFile;
+use rollcall_meta::store::SettingsStore;
 use rustix::fs::{Access, access};
 
 use super::membership::node_id;
 use super::{StartError, assign_cores, inspect_journals};
-use crate::config::Config;
-use crate::meta::raft::RaftFile;
-use crate::meta::store::SettingsStore;
-use crate::runtime::tls::NodeTls;
-use crate::runtime::{host, keys};
 
 /// What the checks found, apart from unusable files.
 #[derive(Debug, Default)]

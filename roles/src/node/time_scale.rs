@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use rollcall_base::config::Config;
 use rollcall_core::meta::{MetaState, time_scale};
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_io::file::DataDirectory;
-
-use crate::config::Config;
-use crate::meta::store::SettingsStore;
+use rollcall_meta::store::SettingsStore;
 
 const LEGACY_NOTICE: &str = "Nacos clients get lastRefTime on the legacy scale, so they cannot move to a Nacos server without a restart; run `rollcall last-ref-time milliseconds`, then restart them";
 

@@ -17,6 +17,8 @@ pub(crate) mod setup;
 
 use std::rc::Rc;
 
+use rollcall_base::data::history::HistoryStore;
+use rollcall_base::runtime::messages::{MeshMessage, ToControl};
 use rollcall_core::data::{self, journal::DiskFailure};
 use rollcall_core::engine::{ClientEffect, FederationEffect};
 use rollcall_core::gateway::leases::LeaseEvent;
@@ -30,14 +32,11 @@ use rollcall_io::executor::Wakeup;
 use rollcall_io::file::{AsyncDirectory, DiskErrorKind};
 use rollcall_io::mesh::{Mesh, MeshAddress};
 use rollcall_io::net::Net;
-
-use crate::data::history::HistoryStore;
-use crate::runtime::messages::{MeshMessage, ToControl};
-use crate::session::apis::ClientApis;
-use crate::session::bolt::cancel::CancelPolicy;
-use crate::session::bolt::{Bolt, ClientHandler};
-use crate::session::dns::Dns;
-use crate::session::federation::Federation;
+use rollcall_session::apis::ClientApis;
+use rollcall_session::bolt::cancel::CancelPolicy;
+use rollcall_session::bolt::{Bolt, ClientHandler};
+use rollcall_session::dns::Dns;
+use rollcall_session::federation::Federation;
 
 use drain::ClientHandover;
 pub(crate) use peers::CoreLinks;

@@ -13,10 +13,10 @@ use super::node;
 const REFERENCE: &str = "docs/reference/nacos-api.md";
 /// The files that have the route tables.
 const ROUTE_FILES: [&str; 4] = [
-    "roles/src/admin/routes/nacos.rs",
-    "roles/src/session/nacos/config.rs",
-    "roles/src/session/nacos/naming.rs",
-    "roles/src/session/nacos/tools/routes.rs",
+    "roles/admin/src/routes/nacos.rs",
+    "roles/session/src/nacos/config.rs",
+    "roles/session/src/nacos/naming.rs",
+    "roles/session/src/nacos/tools/routes.rs",
 ];
 
 fn read(path: &str) -> String {

@@ -2,13 +2,13 @@
 
 use std::net::IpAddr;
 
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_core::meta::MetaRefusal;
 use rollcall_core::meta::address_lists::AddressList;
 
-use crate::admin::node::AdminNode;
-use crate::admin::node::split_refusal;
-use crate::http::reply::{self, ApiError};
+use crate::node::AdminNode;
+use crate::node::split_refusal;
 
 /// Applies `change` to the list, again if another change came first. Writes nothing if the list
 /// stays the same.

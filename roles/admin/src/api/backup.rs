@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::http::params;
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::auth::AccessKey;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -17,13 +20,10 @@ use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use serde::{Deserialize, Serialize};
 
 use super::{ApiCall, meta, openness};
-use crate::admin::auth::audit::with_detail;
-use crate::admin::configs::import::audit_detail;
-use crate::admin::configs::record::{self, ConfigRecord};
-use crate::admin::node::AdminNode;
-use crate::http::access::AccessPolicy;
-use crate::http::params;
-use crate::http::reply::{self, ApiError};
+use crate::auth::audit::with_detail;
+use crate::configs::import::audit_detail;
+use crate::configs::record::{self, ConfigRecord};
+use crate::node::AdminNode;
 
 /// How much of a backup is encoded at a time.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -64,10 +64,7 @@ struct DisabledClient {
 }
 
 /// `GET /api/operators?configs=`: the settings as they are now, encoded while they are sent.
-pub(in crate::admin) async fn show(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let configs = included_configs(node, call)?;
     let (values, clients) = {
         let meta = node.meta();
@@ -187,7 +184,7 @@ impl BackupWriter {
 }
 
 /// `POST /api/operators`: restores a full or partial backup. Settings that it omits are unchanged.
-pub(in crate::admin) async fn restore(
+pub(crate) async fn restore(
     node: &dyn AdminNode,
     call: &ApiCall,
     access: &AccessPolicy,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_base::http::reply;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::query::BusyRow;
@@ -9,17 +10,16 @@ use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 
 use super::ApiCall;
-use crate::admin::node::AdminNode;
-use crate::admin::peer_query::Survey;
-use crate::admin::survey::busiest::{local_busiest, local_subscriber_counts, merge_busiest};
-use crate::admin::survey::survey_cluster;
-use crate::http::reply;
+use crate::node::AdminNode;
+use crate::peer_query::Survey;
+use crate::survey::busiest::{local_busiest, local_subscriber_counts, merge_busiest};
+use crate::survey::survey_cluster;
 
 /// The response of `/api/services/busiest`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct BusiestServices {
+pub struct BusiestServices {
     /// The services, highest change rate first.
-    pub(crate) services: Vec<BusyService>,
+    pub services: Vec<BusyService>,
     /// The nodes that did not respond.
     pub(crate) silent: Vec<String>,
 }
@@ -27,17 +27,21 @@ pub(crate) struct BusiestServices {
 /// A service that changed recently.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct BusyService {
-    pub(crate) data_info_id: String,
-    pub(crate) changes_per_second: f64,
+pub struct BusyService {
+    /// The full id of the service.
+    pub data_info_id: String,
+    /// How often its list changes.
+    pub changes_per_second: f64,
     /// The time since the last change.
-    pub(crate) changed_ms_ago: u64,
-    pub(crate) publishers: u64,
-    pub(crate) subscribers: u64,
+    pub changed_ms_ago: u64,
+    /// The number of its publishers.
+    pub publishers: u64,
+    /// The number of its subscribers.
+    pub subscribers: u64,
 }
 
 /// `/api/services/busiest?named=`: the busiest services whose names contain `named`.
-pub(in crate::admin) async fn show(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let named = call.params.value("named").unwrap_or_default();
     let results = survey_cluster(
         node,

@@ -3,6 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use rollcall_base::config::center_server;
+use rollcall_base::http::reply::ApiError;
+use rollcall_base::http::{params, reply};
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::centers::Center;
@@ -11,16 +14,13 @@ use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
 use super::{ApiCall, meta};
-use crate::admin::node::{AdminNode, ProposalError};
-use crate::config::center_server;
-use crate::http::reply::ApiError;
-use crate::http::{params, reply};
+use crate::node::{AdminNode, ProposalError};
 
 /// The delay before a failed proposal of a configured data center is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// `/api/centers`.
-pub(in crate::admin) fn list(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) fn list(node: &dyn AdminNode) -> HttpResponse {
     let centers = Center::all(&node.meta());
     let centers = centers.iter();
     let entries = centers.map(|it| json!({ "name": &*it.name, "servers": it.servers }));
@@ -32,10 +32,7 @@ pub(in crate::admin) fn list(node: &dyn AdminNode) -> HttpResponse {
 
 /// `/api/centers/add?name=&servers=`: adds a data center, or replaces the servers of an existing
 /// one.
-pub(in crate::admin) async fn add(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn add(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let name = name(call)?;
     if name == node.facts().data_center {
         return Ok(reply::refused(&format!(
@@ -67,7 +64,7 @@ fn put(node: &dyn AdminNode, center: &Center) -> MetaCommand {
 
 /// Adds a data center from the configuration file, unless the cluster already has a record of it,
 /// even a removed one. Retries until the cluster accepts or refuses it.
-pub(crate) async fn configure(node: Rc<dyn AdminNode>, center: Center) {
+pub async fn configure(node: Rc<dyn AdminNode>, center: Center) {
     while node.meta().provided(&Center::id(&center.name)).is_none() {
         let command = put(&*node, &center);
         match node.propose(command).await {
@@ -84,10 +81,7 @@ pub(crate) async fn configure(node: Rc<dyn AdminNode>, center: Center) {
 }
 
 /// `/api/centers/remove?name=`: removes a data center and hides its services.
-pub(in crate::admin) async fn remove(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let name = name(call)?;
     let existing = Center::all(&node.meta());
     if !existing.iter().any(|center| *center.name == *name) {
@@ -103,7 +97,7 @@ pub(in crate::admin) async fn remove(
     meta::apply(node, remove).await
 }
 
-pub(in crate::admin) fn name(call: &ApiCall) -> Result<&str, ApiError> {
+pub(crate) fn name(call: &ApiCall) -> Result<&str, ApiError> {
     let name = call.params.required("name")?;
     let is_plain = !name.contains(|c: char| c.is_whitespace() || c.is_control());
     if is_plain && name.len() <= limits::NAME_BYTES_MAX {

@@ -8,6 +8,9 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_base::config::SofaFormat;
+use rollcall_base::http::params::{self, Params};
+use rollcall_base::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
 use rollcall_core::meta::address_lists::AddressList;
 use rollcall_core::meta::{MetaCommand, MetaRefusal, OffApp, OffClient};
 use rollcall_core::model::clients::ClientSelector;
@@ -18,18 +21,15 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{ApiCall, address_lists, session_nodes};
-use crate::admin::endpoint::{ClientAction, PersistentChange};
-use crate::admin::node::split_refusal;
-use crate::admin::node::{AdminNode, ProposalOutcome};
-use crate::config::SofaFormat;
-use crate::http::params::{self, Params};
-use crate::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
+use crate::endpoint::{ClientAction, PersistentChange};
+use crate::node::split_refusal;
+use crate::node::{AdminNode, ProposalOutcome};
 
 /// `/api/clients/off` and `/on` with `{"connectIds":[…]}`, each `"ip:port"` or a 6.x object.
 ///
 /// An unknown connection is not an error: operators send the request to all nodes, and only one has
 /// the connection.
-pub(in crate::admin) async fn connections(
+pub(crate) async fn connections(
     node: &dyn AdminNode,
     call: &ApiCall,
     action: ClientAction,
@@ -160,7 +160,7 @@ fn disable_command(clients: Vec<OffApp>) -> MetaCommand {
 
 /// `/api/clientManager/clientOff` and `clientOpen` on the session port: a one-time change of the
 /// clients' connections to this node.
-pub(in crate::admin) async fn on_this_node(
+pub(crate) async fn on_this_node(
     node: &dyn AdminNode,
     call: &ApiCall,
     action: ClientAction,
@@ -173,7 +173,7 @@ pub(in crate::admin) async fn on_this_node(
 }
 
 /// `/api/clientManager/zone/clientOff` and `clientOpen`: the same on all session nodes of this zone.
-pub(in crate::admin) async fn in_this_zone(
+pub(crate) async fn in_this_zone(
     node: &dyn AdminNode,
     call: &ApiCall,
     action: ClientAction,
@@ -186,7 +186,7 @@ pub(in crate::admin) async fn in_this_zone(
 }
 
 /// `/api/clientManager/…` on the meta port: a persistent change on all session nodes.
-pub(in crate::admin) async fn persistent(
+pub(crate) async fn persistent(
     node: &dyn AdminNode,
     call: &ApiCall,
     kind: PersistentChange,
@@ -199,7 +199,7 @@ pub(in crate::admin) async fn persistent(
 
 /// `/api/clientManager/persistence/…` on the session port: a persistent change that returns the
 /// version of the list of disabled clients.
-pub(in crate::admin) async fn versioned(
+pub(crate) async fn versioned(
     node: &dyn AdminNode,
     call: &ApiCall,
     kind: PersistentChange,
@@ -316,7 +316,7 @@ async fn mark_reduced(
 
 /// `/api/clientManager/query`: the disabled addresses in the 6.x format, plus the disabled
 /// applications if there are any.
-pub(in crate::admin) fn query(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) fn query(node: &dyn AdminNode) -> HttpResponse {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct DisabledClientList {

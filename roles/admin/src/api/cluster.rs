@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_base::config::COPIES;
+use rollcall_base::http::reply::ApiError;
+use rollcall_base::http::{params, reply};
+use rollcall_base::runtime::release::Release;
 use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::NodeRecord as Listed;
@@ -10,22 +14,18 @@ use rollcall_core::meta::membership::{UnhealthyNode, forget_absent_node};
 use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
 use rollcall_io::http::HttpResponse;
+use rollcall_meta::raft::RaftStatus;
 use serde_json::{Value, json};
 
 use super::{ApiCall, health, meta, voter_list};
-use crate::admin::faults::{HealthInputs, NodeLine};
-use crate::admin::node::split_refusal;
-use crate::admin::node::{AdminNode, ClusterFacts};
-use crate::admin::{faults, gather};
-use crate::config::COPIES;
-use crate::http::reply::ApiError;
-use crate::http::{params, reply};
-use crate::meta::raft::RaftStatus;
-use crate::runtime::release::Release;
+use crate::faults::{HealthInputs, NodeLine};
+use crate::node::split_refusal;
+use crate::node::{AdminNode, ClusterFacts};
+use crate::{faults, gather};
 
 /// `/api/cluster`: the nodes, the leader, and the counts of each node that responds. Ids are
 /// strings, because some JSON parsers lose precision on 64-bit numbers.
-pub(in crate::admin) async fn show(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn show(node: &dyn AdminNode) -> HttpResponse {
     let facts = node.facts();
     let is_ready = health::unready_reason(&facts).is_none();
     let troubles = faults::own_reasons(&facts);
@@ -117,10 +117,7 @@ async fn stopped_voters(
 
 /// `/api/servers/slot?dataInfoId=`: a service's slot, its owner and its replicas. A standalone node
 /// has no slots.
-pub(in crate::admin) fn slot(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) fn slot(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
     let found = node.slot_of(&id);
     let nodes = node.cluster().map(|cluster| cluster.nodes);
@@ -143,7 +140,7 @@ pub(in crate::admin) fn slot(
 
 /// `/api/cluster/drain?node=` and `/api/cluster/undrain?node=`: moves all slots off a node, or lets
 /// it hold slots again. `node` is a name, id or address.
-pub(in crate::admin) async fn set_state(
+pub(crate) async fn set_state(
     node: &dyn AdminNode,
     call: &ApiCall,
     state: NodeState,
@@ -169,10 +166,7 @@ pub(in crate::admin) async fn set_state(
 }
 
 /// `/api/cluster/forget?node=`: declares that a node that is down or stopped will not return.
-pub(in crate::admin) async fn forget(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn forget(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let (cluster, name) = (require_cluster(node)?, call.params.required("node")?);
     let Some(absent) = find_absent(&cluster, name)? else {
         let member = find(&cluster, name)?.label();
@@ -213,17 +207,14 @@ fn drain_command(node: &dyn AdminNode, target: NodeId, is_drained: bool) -> Opti
 }
 
 /// The node's cluster, or an error on a standalone node.
-pub(in crate::admin) fn require_cluster(node: &dyn AdminNode) -> Result<ClusterFacts, ApiError> {
+pub(crate) fn require_cluster(node: &dyn AdminNode) -> Result<ClusterFacts, ApiError> {
     node.cluster().ok_or(ApiError::Invalid {
         why: "this node is not part of a cluster".into(),
     })
 }
 
 /// Finds the member with this name, id or address.
-pub(in crate::admin) fn find<'a>(
-    cluster: &'a ClusterFacts,
-    name: &str,
-) -> Result<&'a Listed, ApiError> {
+pub(crate) fn find<'a>(cluster: &'a ClusterFacts, name: &str) -> Result<&'a Listed, ApiError> {
     if let Some(member) = find_among(cluster.nodes.iter(), name)? {
         return Ok(member);
     }
@@ -260,7 +251,7 @@ fn find_among<'a>(
 }
 
 /// `/api/cluster/copies?count=`: sets how many nodes store each service.
-pub(in crate::admin) async fn set_replica_count(
+pub(crate) async fn set_replica_count(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -270,10 +261,7 @@ pub(in crate::admin) async fn set_replica_count(
 }
 
 /// Parses a replica count and checks its range.
-pub(in crate::admin) fn parse_replica_count(
-    name: &'static str,
-    text: &str,
-) -> Result<u8, ApiError> {
+pub(crate) fn parse_replica_count(name: &'static str, text: &str) -> Result<u8, ApiError> {
     let copies = text.parse().ok().filter(|copies| COPIES.contains(copies));
     let (least, most) = (COPIES.start(), COPIES.end());
     copies.ok_or_else(|| ApiError::Parameter {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use hyper::header::{CACHE_CONTROL, HeaderValue};
+use rollcall_base::http::reply::{self, ApiError, GenericResponse};
 use rollcall_core::limits;
 use rollcall_core::meta::config::{ConfigCondition, ConfigEntry};
 use rollcall_io::http::HttpResponse;
@@ -11,13 +12,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::ApiCall;
-use crate::admin::auth::audit::with_detail;
-use crate::admin::configs::import::{self, ImportAction};
-use crate::admin::configs::record::{self, ConfigRecord};
-use crate::admin::configs::search::ConfigSearch;
-use crate::admin::configs::{self, ConfigEdit};
-use crate::admin::node::AdminNode;
-use crate::http::reply::{self, ApiError, GenericResponse};
+use crate::auth::audit::with_detail;
+use crate::configs::import::{self, ImportAction};
+use crate::configs::record::{self, ConfigRecord};
+use crate::configs::search::ConfigSearch;
+use crate::configs::{self, ConfigEdit};
+use crate::node::AdminNode;
 
 const KEY_PARAMETERS: [&str; 3] = ["namespace", "group", "dataId"];
 
@@ -86,10 +86,7 @@ struct ImportRequest {
 }
 
 /// `GET /api/config?namespace=&group=&dataId=`.
-pub(in crate::admin) fn show(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &KEY_PARAMETERS)?;
     let key = configs::key_in(&call.params)?;
     call.configs.check_read(&key)?;
@@ -104,10 +101,7 @@ pub(in crate::admin) fn show(
 }
 
 /// `GET /api/configs?namespace=&group=&named=&after=&limit=`.
-pub(in crate::admin) async fn list(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let most = limits::CONFIG_REQUEST_ENTRIES_MAX;
     let limit = call.params.value("limit").map_or(Ok(most), str::parse);
     let limit = limit.ok().filter(|limit| (1..=most).contains(limit));
@@ -126,10 +120,7 @@ pub(in crate::admin) async fn list(
 }
 
 /// `POST /api/config/set?namespace=&group=&dataId=`.
-pub(in crate::admin) async fn set(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &KEY_PARAMETERS)?;
     let key = configs::key_in(&call.params)?;
     let request: SetRequest = body(call)?;
@@ -156,20 +147,14 @@ pub(in crate::admin) async fn set(
 }
 
 /// `POST /api/config/delete?namespace=&group=&dataId=`.
-pub(in crate::admin) async fn delete(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &KEY_PARAMETERS)?;
     configs::remove(node, &call.configs, &configs::key_in(&call.params)?).await?;
     Ok(reply::success())
 }
 
 /// `POST /api/configs/import?onConflict=&dryRun=`.
-pub(in crate::admin) async fn import(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &["onConflict", "dryRun"])?;
     let on_conflict = match call.params.value("onConflict") {
         None | Some("abort") => ImportAction::Abort,

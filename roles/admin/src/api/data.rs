@@ -5,6 +5,9 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_base::config::SofaFormat;
+use rollcall_base::http::params;
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::cluster::slots::SlotRow;
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
@@ -15,15 +18,12 @@ use serde_json::{Value, json};
 
 use super::session::text_line;
 use super::{ApiCall, format, json as shape};
-use crate::admin::gather::{self, JsonStream};
-use crate::admin::node::{AdminNode, QueryError, label};
-use crate::admin::peer_query::AdminPeerQuery;
-use crate::config::SofaFormat;
-use crate::http::params;
-use crate::http::reply::{self, ApiError};
+use crate::gather::{self, JsonStream};
+use crate::node::{AdminNode, QueryError, label};
+use crate::peer_query::AdminPeerQuery;
 
 /// `/digest/datum/query?dataId=&group=&instanceId=&dataCenter=`: the datum with all its publishers.
-pub(in crate::admin) async fn datum(
+pub(crate) async fn datum(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -91,7 +91,7 @@ async fn remote_datum(
 }
 
 /// This node's replica of a datum, for another node.
-pub(in crate::admin) async fn local_datum(
+pub(crate) async fn local_datum(
     node: &Rc<dyn AdminNode>,
     id: &DataInfoId,
 ) -> Result<HttpResponse, ApiError> {
@@ -156,7 +156,7 @@ async fn write_entry(out: &mut JsonStream, mut row: PublisherRow) {
 
 /// `/digest/connect/query` with `{"ip":"port"}` or, as in 6.x, `{"ip:port":"sessionIp:port"}`: the
 /// publishers of these connections, grouped by connection.
-pub(in crate::admin) async fn by_connection(
+pub(crate) async fn by_connection(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -233,7 +233,7 @@ async fn write_first<'a>(
 
 /// The memory limit for grouped publishers. It is lower in tests, which exceed it and serialize the
 /// result.
-pub(in crate::admin) const GROUPED_BYTES_MAX: usize = if cfg!(test) {
+pub(crate) const GROUPED_BYTES_MAX: usize = if cfg!(test) {
     1 << 20
 } else {
     limits::HTTP_GROUPED_BYTES_MAX
@@ -313,10 +313,7 @@ fn with_port(ip: &str, port: &str) -> String {
 
 /// `/digest/datum/count`. After a restart it also counts recovered publishers whose clients have
 /// not reconnected.
-pub(in crate::admin) async fn count(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn count(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
     let facts = node.facts();
     let data_center = facts.data_center;
@@ -336,7 +333,7 @@ pub(in crate::admin) async fn count(
 }
 
 /// `/datum/api/getDatumSizes`: the number of datums in each data center.
-pub(in crate::admin) async fn sizes(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn sizes(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
     Ok(reply::json(
         &json!({ node.facts().data_center: counts.datums }),
@@ -344,7 +341,7 @@ pub(in crate::admin) async fn sizes(node: &dyn AdminNode) -> Result<HttpResponse
 }
 
 /// `/datum/api/summary/query`: the number of publishers of each datum.
-pub(in crate::admin) async fn summary(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn summary(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
     JsonStream::respond(node, async |out| {
         out.raw("{").await;
         let query = |after| Query::Datums { after };
@@ -361,9 +358,7 @@ pub(in crate::admin) async fn summary(node: &Rc<dyn AdminNode>) -> Result<HttpRe
 
 /// `/digest/datum/getDataInfoIdList`: each datum's data center, id and publisher count, separated
 /// by commas.
-pub(in crate::admin) async fn data_info_ids(
-    node: &Rc<dyn AdminNode>,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn data_info_ids(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
     let data_center = node.facts().data_center;
     JsonStream::respond(node, async move |out| {
         let query = |after| Query::Datums { after };

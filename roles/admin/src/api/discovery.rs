@@ -10,15 +10,15 @@
 
 mod local_address;
 
-pub(in crate::admin) use local_address::DiscoveryWarnings;
+pub(crate) use local_address::DiscoveryWarnings;
 
+use rollcall_base::http::reply::{ApiError, JSON, Produces, check_accept, json, text, typed};
 use rollcall_io::host;
 use rollcall_io::http::{HttpRequest, HttpResponse};
 
 use super::ApiCall;
-use crate::admin::gather;
-use crate::admin::node::{AdminNode, DiscoveryPreference, NodeFacts, NodePhase};
-use crate::http::reply::{ApiError, JSON, Produces, check_accept, json, text, typed};
+use crate::gather;
+use crate::node::{AdminNode, DiscoveryPreference, NodeFacts, NodePhase};
 
 /// A session server in a discovery response.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,24 +33,18 @@ struct SessionServer {
 }
 
 /// `/api/servers/query`: `host:port;host:port`.
-pub(in crate::admin) fn servers(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) fn servers(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     Ok(text(joined(&servers_in_zone(node, call))))
 }
 
 /// `/api/servers/query.json`: the servers as a JSON list.
-pub(in crate::admin) fn servers_json(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) fn servers_json(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let servers = servers_in_zone(node, call);
     Ok(json(&addresses(&servers)))
 }
 
 /// `/api/servers/queryWithWeight`: `host:port?weight=connections`; 6.x clients prefer the lower weight.
-pub(in crate::admin) async fn servers_with_weight(
+pub(crate) async fn servers_with_weight(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -71,7 +65,7 @@ pub(in crate::admin) async fn servers_with_weight(
 }
 
 /// `/api/servers/dataCenter`: the servers of all zones.
-pub(in crate::admin) fn servers_of_data_center(
+pub(crate) fn servers_of_data_center(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -80,7 +74,7 @@ pub(in crate::admin) fn servers_of_data_center(
 }
 
 /// `/api/servers/alive`: `OK` as text, or labelled as JSON if the client accepts only that.
-pub(in crate::admin) fn alive(call: &ApiCall) -> HttpResponse {
+pub(crate) fn alive(call: &ApiCall) -> HttpResponse {
     let wants = |content| check_accept(call.headers(), content).is_ok();
     if !wants(Produces::Text) && wants(Produces::Json) {
         typed(JSON, "OK")
@@ -90,19 +84,13 @@ pub(in crate::admin) fn alive(call: &ApiCall) -> HttpResponse {
 }
 
 /// `/api/servers/connectionNum`: the number of client connections to this node.
-pub(in crate::admin) async fn connection_number(
-    node: &dyn AdminNode,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn connection_number(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
     let connections = gather::counts(node).await?.connections;
     Ok(text(connections.to_string()))
 }
 
 /// This node's host, without a port, as the caller can reach it. Used in lists of nodes.
-pub(in crate::admin) fn local_host(
-    node: &dyn AdminNode,
-    facts: &NodeFacts,
-    request: &HttpRequest,
-) -> String {
+pub(crate) fn local_host(node: &dyn AdminNode, facts: &NodeFacts, request: &HttpRequest) -> String {
     match local_address::choose(node, facts, request) {
         Ok(local) => local.host,
         Err(_) => request.local.ip().to_string(),

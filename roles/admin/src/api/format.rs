@@ -5,12 +5,12 @@
 
 use std::net::IpAddr;
 
+use rollcall_base::config::SofaFormat;
 use rollcall_core::meta::{MetaState, RegistrationSide};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::admin::gather::JsonStream;
-use crate::config::SofaFormat;
+use crate::gather::JsonStream;
 
 /// Whether the digests omit the subscribers at this address. SOFARegistry 5.4.2 does not store a
 /// blacklisted subscriber, and 6.x does.

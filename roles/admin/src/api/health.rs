@@ -10,16 +10,16 @@
 use std::cell::Cell;
 
 use hyper::StatusCode;
+use rollcall_base::http::reply::{CommonResponse, json_with, text};
+use rollcall_base::runtime::messages::NodeReadiness;
 use rollcall_io::http::HttpResponse;
 
-use crate::admin::node::{AdminNode, ClusterFacts, NodeFacts, NodePhase};
-use crate::admin::{Role, gather};
-use crate::http::reply::{CommonResponse, json_with, text};
-use crate::runtime::messages::NodeReadiness;
+use crate::node::{AdminNode, ClusterFacts, NodeFacts, NodePhase};
+use crate::{Role, gather};
 
 /// `/health/check`: 200 or 500 with the component states that SOFARegistry monitoring parses, and
 /// the reasons if the node is unready or degraded. 404 if the node does not have the role.
-pub(in crate::admin) fn check(role: Role, facts: &NodeFacts) -> HttpResponse {
+pub(crate) fn check(role: Role, facts: &NodeFacts) -> HttpResponse {
     if !role.is_in(facts.roles) {
         let (role, roles) = (role.as_str(), facts.roles);
         let message = format!("this node does not have the {role} role; its roles are {roles}");
@@ -79,12 +79,12 @@ fn raft_status(facts: &NodeFacts) -> &'static str {
 }
 
 /// `/livez`: succeeds whenever the node can respond.
-pub(in crate::admin) fn alive() -> HttpResponse {
+pub(crate) fn alive() -> HttpResponse {
     text("ok")
 }
 
 /// `/readyz`: whether the node should receive traffic.
-pub(in crate::admin) fn ready(role: Role, facts: &NodeFacts) -> HttpResponse {
+pub(crate) fn ready(role: Role, facts: &NodeFacts) -> HttpResponse {
     if is_ready(role, facts) {
         return degraded(facts).map_or_else(|| text("ok"), text);
     }
@@ -93,7 +93,7 @@ pub(in crate::admin) fn ready(role: Role, facts: &NodeFacts) -> HttpResponse {
 
 /// `/readyz/replicated`: like `/readyz`, but only from the moment at which a rolling update may stop
 /// the next node. `has_passed` remembers that moment, so that a later failover fails no probe.
-pub(in crate::admin) async fn replicated(
+pub(crate) async fn replicated(
     role: Role,
     node: &dyn AdminNode,
     has_passed: &Cell<bool>,
@@ -137,7 +137,7 @@ fn unavailable(reason: String) -> HttpResponse {
 }
 
 /// The readiness of this node and its peers, for the front ends.
-pub(crate) fn readiness(node: &dyn AdminNode) -> NodeReadiness {
+pub fn readiness(node: &dyn AdminNode) -> NodeReadiness {
     let facts = node.facts();
     NodeReadiness {
         unready_reason: unready_reason(&facts).map(str::to_owned),
@@ -147,7 +147,7 @@ pub(crate) fn readiness(node: &dyn AdminNode) -> NodeReadiness {
 }
 
 /// Why the node should not get clients, if it should not.
-pub(in crate::admin) fn unready_reason(facts: &NodeFacts) -> Option<&str> {
+pub(crate) fn unready_reason(facts: &NodeFacts) -> Option<&str> {
     match facts.phase {
         NodePhase::Starting => Some("starting"),
         NodePhase::Serving => facts.unready_reason.as_deref(),
@@ -162,7 +162,7 @@ fn degraded(facts: &NodeFacts) -> Option<String> {
 }
 
 /// `/version`.
-pub(in crate::admin) fn version() -> HttpResponse {
+pub(crate) fn version() -> HttpResponse {
     text(concat!("rollcall ", env!("CARGO_PKG_VERSION")))
 }
 

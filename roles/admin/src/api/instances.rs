@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use rollcall_base::http::instances::{instances_response, parse_override_change};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{self, ApiError, ChangedService};
 use rollcall_core::gateway::{Caller, Protocol, RefusalKind};
 use rollcall_core::meta::MetaState;
 use rollcall_core::meta::overrides::{Override, OverrideChange, all_overrides};
@@ -12,15 +15,12 @@ use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
 use super::ApiCall;
-use crate::admin::endpoint::OverrideAction;
-use crate::admin::node::AdminNode;
-use crate::admin::overrides;
-use crate::http::instances::{instances_response, parse_override_change};
-use crate::http::params::Params;
-use crate::http::reply::{self, ApiError, ChangedService};
+use crate::endpoint::OverrideAction;
+use crate::node::AdminNode;
+use crate::overrides;
 
 /// The service that the parameters `service`, `instanceId` and `group` name.
-pub(in crate::admin) fn service(params: &Params) -> Result<DataInfoId, ApiError> {
+pub(crate) fn service(params: &Params) -> Result<DataInfoId, ApiError> {
     let part = |name| params.raw(name).unwrap_or_default();
     match part("service") {
         "" => Err(ApiError::missing("service")),
@@ -29,31 +29,26 @@ pub(in crate::admin) fn service(params: &Params) -> Result<DataInfoId, ApiError>
 }
 
 /// The parameter `address`.
-pub(in crate::admin) fn address(params: &Params) -> Result<InstanceAddress, ApiError> {
+pub(crate) fn address(params: &Params) -> Result<InstanceAddress, ApiError> {
     let address = params.required("address")?.parse();
     address.map_err(|why| ApiError::Invalid { why })
 }
 
 /// `GET /api/instances?service=&group=&instanceId=`: all instances, including disabled ones.
-pub(in crate::admin) async fn list(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let instances = overrides::instances_of(node, &service(&call.params)?, None).await?;
     Ok(instances_response(&instances))
 }
 
 /// All overrides, by service name and address.
-pub(in crate::admin) fn sorted_overrides(
-    meta: &MetaState,
-) -> Vec<(DataInfoId, InstanceAddress, Override)> {
+pub(crate) fn sorted_overrides(meta: &MetaState) -> Vec<(DataInfoId, InstanceAddress, Override)> {
     let mut all: Vec<_> = all_overrides(meta).collect();
     all.sort_by_cached_key(|(service, address, _)| (service.to_string(), address.clone()));
     all
 }
 
 /// `GET /api/instances/overrides`: the overrides of all services, or of the one that `service` names.
-pub(in crate::admin) fn list_overrides(
+pub(crate) fn list_overrides(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -76,7 +71,7 @@ pub(in crate::admin) fn list_overrides(
 }
 
 /// `POST /api/instances/override` and `/api/instances/lift`, with `?service=&group=&instanceId=&address=`.
-pub(in crate::admin) async fn change(
+pub(crate) async fn change(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
     action: OverrideAction,

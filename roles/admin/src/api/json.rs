@@ -3,6 +3,8 @@
 
 use std::net::SocketAddr;
 
+use rollcall_base::http::instances::InstanceJson;
+use rollcall_base::http::params::canonical;
 use rollcall_core::meta::overrides::EffectiveInstance;
 use rollcall_core::model::names::RegisterId;
 use rollcall_core::query::{
@@ -11,13 +13,10 @@ use rollcall_core::query::{
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::http::instances::InstanceJson;
-use crate::http::params::canonical;
-
 /// A publisher, subscriber or watcher.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::admin) struct RegistrationJson<'a> {
+pub(crate) struct RegistrationJson<'a> {
     data_info_id: String,
     data_id: &'a str,
     client_id: Option<&'a str>,
@@ -65,7 +64,7 @@ struct Empty {}
 /// An address in the format of SOFARegistry 5.4.2.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::admin) struct Url {
+pub(crate) struct Url {
     protocol: Option<&'static str>,
     host: &'static str,
     ip_address: String,
@@ -77,7 +76,7 @@ pub(in crate::admin) struct Url {
 }
 
 impl Url {
-    pub(in crate::admin) fn of_host(host: &str) -> Self {
+    pub(crate) fn of_host(host: &str) -> Self {
         Self::new(host.to_owned(), 0, format!("{host}:0"), Some(1))
     }
 
@@ -119,12 +118,12 @@ struct DataBox<'a> {
     object: &'a str,
 }
 
-pub(in crate::admin) fn publisher(row: &PublisherRow) -> RegistrationJson<'_> {
+pub(crate) fn publisher(row: &PublisherRow) -> RegistrationJson<'_> {
     marked_publisher(row, &[])
 }
 
 /// A publisher with those of its instances that deserve an operator's attention.
-pub(in crate::admin) fn marked_publisher<'a>(
+pub(crate) fn marked_publisher<'a>(
     row: &'a PublisherRow,
     marked: &'a [EffectiveInstance],
 ) -> RegistrationJson<'a> {
@@ -141,7 +140,7 @@ pub(in crate::admin) fn marked_publisher<'a>(
     registration(&row.registration, Some(1), kind)
 }
 
-pub(in crate::admin) fn subscriber(row: &SubscriberRow) -> RegistrationJson<'_> {
+pub(crate) fn subscriber(row: &SubscriberRow) -> RegistrationJson<'_> {
     let kind = KindSpecificJson::Subscriber {
         scope: row.scope.as_str(),
         element_type: None,
@@ -149,7 +148,7 @@ pub(in crate::admin) fn subscriber(row: &SubscriberRow) -> RegistrationJson<'_> 
     registration(&row.registration, None, kind)
 }
 
-pub(in crate::admin) fn configurator(row: &ConfiguratorRow) -> RegistrationJson<'_> {
+pub(crate) fn configurator(row: &ConfiguratorRow) -> RegistrationJson<'_> {
     registration(
         &row.registration,
         None,
@@ -187,7 +186,7 @@ fn registration<'a>(
 }
 
 /// Replaces the registration ids in another node's response with aliases.
-pub(in crate::admin) fn redact_ids(value: &mut Value) {
+pub(crate) fn redact_ids(value: &mut Value) {
     let alias = |id: &str| RegisterId::new(id).alias().to_string();
     match value {
         Value::Object(fields) => {
@@ -208,7 +207,7 @@ pub(in crate::admin) fn redact_ids(value: &mut Value) {
 /// The details of a connection. SOFARegistry has no equivalent.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(in crate::admin) struct ConnectionJson<'a> {
+pub(crate) struct ConnectionJson<'a> {
     address: String,
     core: u16,
     protocol: &'a str,
@@ -223,7 +222,7 @@ pub(in crate::admin) struct ConnectionJson<'a> {
     watchers: u64,
 }
 
-pub(in crate::admin) fn connection(row: &ConnectionRow) -> ConnectionJson<'_> {
+pub(crate) fn connection(row: &ConnectionRow) -> ConnectionJson<'_> {
     let labels = row
         .client_info
         .labels
@@ -298,7 +297,7 @@ fn base64(bytes: &[u8]) -> String {
 }
 
 /// Java's `String.hashCode`.
-pub(in crate::admin) fn java_hash(text: &str) -> i32 {
+pub(crate) fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0, |hash: i32, unit| {
         hash.wrapping_mul(31).wrapping_add(i32::from(unit))
     })

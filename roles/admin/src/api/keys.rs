@@ -1,6 +1,10 @@
 //! Manages access keys, which grant permissions for services, for configuration entries and on the
 //! admin ports. A key's secret is returned only by the request that adds the key.
 
+use rollcall_base::config::redaction::redact;
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::http::reply;
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
@@ -8,15 +12,11 @@ use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
 use super::{ApiCall, centers, meta, openness};
-use crate::admin::gather;
-use crate::admin::node::AdminNode;
-use crate::config::redaction::redact;
-use crate::http::access::AccessPolicy;
-use crate::http::reply;
-use crate::http::reply::ApiError;
+use crate::gather;
+use crate::node::AdminNode;
 
 /// `/api/access`.
-pub(in crate::admin) fn list(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) fn list(node: &dyn AdminNode) -> HttpResponse {
     let keys = AccessKey::all(&node.meta());
     let entries = keys.iter().map(|(name, key)| {
         json!({
@@ -29,7 +29,7 @@ pub(in crate::admin) fn list(node: &dyn AdminNode) -> HttpResponse {
 
 /// `/api/access/add?name=&publish=&subscribe=&readConfig=&writeConfig=&may=&anyway=`: adds a key, or
 /// changes the permissions of an existing key, which keeps its secret.
-pub(in crate::admin) async fn add(
+pub(crate) async fn add(
     node: &dyn AdminNode,
     call: &ApiCall,
     access: &AccessPolicy,
@@ -97,7 +97,7 @@ pub(in crate::admin) async fn add(
 }
 
 /// `/api/access/remove?name=`: revokes a key.
-pub(in crate::admin) async fn remove(
+pub(crate) async fn remove(
     node: &dyn AdminNode,
     call: &ApiCall,
     access: &AccessPolicy,

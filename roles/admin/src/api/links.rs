@@ -1,16 +1,16 @@
 //! The current peer links of this node.
 
+use rollcall_base::http::reply;
 use rollcall_core::cluster::link::NodeIdentity;
 use rollcall_io::http::HttpResponse;
 use rollcall_io::links::LinkInfo;
 use serde_json::{Value, json};
 
-use crate::admin::node::NodeFacts;
-use crate::http::reply;
+use crate::node::NodeFacts;
 
 /// `/api/links`: this node's identity and each established link. Ids are strings, because some JSON
 /// parsers lose precision on 64-bit numbers.
-pub(in crate::admin) fn list(facts: &NodeFacts) -> HttpResponse {
+pub(crate) fn list(facts: &NodeFacts) -> HttpResponse {
     let Some(local) = &facts.cluster else {
         return reply::json(&json!({ "cluster": null, "node": null, "links": [] }));
     };

@@ -1,18 +1,15 @@
 //! The load counters of any node in the cluster. Clients compute rates from two responses.
 
+use rollcall_base::http::reply::{ApiError, JSON, json, typed};
 use rollcall_io::http::HttpResponse;
 
 use super::{ApiCall, cluster};
-use crate::admin::node::{AdminNode, label};
-use crate::admin::peer_query::{AdminPeerQuery, Survey};
-use crate::admin::survey::load::NodeLoad;
-use crate::http::reply::{ApiError, JSON, json, typed};
+use crate::node::{AdminNode, label};
+use crate::peer_query::{AdminPeerQuery, Survey};
+use crate::survey::load::NodeLoad;
 
 /// `/api/load?node=`: the counters of the node with this name, id or address, or of this node.
-pub(in crate::admin) async fn show(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let facts = node.cluster().zip(call.params.value("node"));
     let Some((facts, name)) = facts else {
         return Ok(json(&NodeLoad::local(node).await?));

@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::http::params::{self, Params};
+use rollcall_base::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
 use rollcall_core::meta::address_lists::AddressList;
 use rollcall_core::meta::cluster_settings::is_record;
 use rollcall_core::meta::{Blacklist, MetaCommand, Switch, replicas_id};
@@ -13,15 +16,12 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{ApiCall, openness};
-use crate::admin::node::split_refusal;
-use crate::admin::node::{AdminNode, ProposalOutcome};
-use crate::http::access::AccessPolicy;
-use crate::http::params::{self, Params};
-use crate::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
+use crate::node::split_refusal;
+use crate::node::{AdminNode, ProposalOutcome};
 
 /// `/decisionMode`: validates the mode and ignores it. SOFARegistry 5.4.2 stores it but never reads
 /// it, so the endpoint exists only for scripts that set it.
-pub(in crate::admin) fn decision_mode(call: &ApiCall) -> Result<HttpResponse, ApiError> {
+pub(crate) fn decision_mode(call: &ApiCall) -> Result<HttpResponse, ApiError> {
     match call.request.body.trim_ascii() {
         b"" | b"\"RUNTIME\"" | b"\"OFF\"" => Ok(reply::success()),
         _ => Err(ApiError::Body {
@@ -31,7 +31,7 @@ pub(in crate::admin) fn decision_mode(call: &ApiCall) -> Result<HttpResponse, Ap
 }
 
 /// `/blacklist/update`: replaces the blacklist.
-pub(in crate::admin) async fn blacklist(
+pub(crate) async fn blacklist(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -173,7 +173,7 @@ fn version_field(fields: &Map<String, Value>) -> Result<i64, ApiError> {
 }
 
 /// `/persistentData/put`.
-pub(in crate::admin) async fn put(
+pub(crate) async fn put(
     node: &dyn AdminNode,
     call: &ApiCall,
     access: &AccessPolicy,
@@ -185,7 +185,7 @@ pub(in crate::admin) async fn put(
 }
 
 /// The command that stores a value. The id of a built-in setting yields that setting's own command.
-pub(in crate::admin) fn put_command(
+pub(crate) fn put_command(
     id: DataInfoId,
     version: i64,
     value: Arc<str>,
@@ -227,7 +227,7 @@ pub(in crate::admin) fn put_command(
 }
 
 /// `/persistentData/remove`.
-pub(in crate::admin) async fn remove(
+pub(crate) async fn remove(
     node: &dyn AdminNode,
     call: &ApiCall,
     access: &AccessPolicy,
@@ -241,7 +241,7 @@ pub(in crate::admin) async fn remove(
     openness::apply(node, access, vec![remove], None).await
 }
 
-pub(in crate::admin) async fn apply(
+pub(crate) async fn apply(
     node: &dyn AdminNode,
     command: MetaCommand,
 ) -> Result<HttpResponse, ApiError> {
@@ -256,10 +256,7 @@ pub(in crate::admin) async fn apply(
 }
 
 /// `/persistentData/query?dataInfoId=`.
-pub(in crate::admin) fn provided(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) fn provided(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
     struct StoredValueJson<'a> {
@@ -288,7 +285,7 @@ pub(in crate::admin) fn provided(
 }
 
 /// `/datacenter/query`.
-pub(in crate::admin) fn data_center(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) fn data_center(node: &dyn AdminNode) -> HttpResponse {
     reply::json(&CommonResponse {
         success: true,
         message: Some(&node.facts().data_center),
@@ -296,7 +293,7 @@ pub(in crate::admin) fn data_center(node: &dyn AdminNode) -> HttpResponse {
 }
 
 /// `/shutdown/update` with the form field `shutdown`.
-pub(in crate::admin) async fn shutdown(
+pub(crate) async fn shutdown(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -310,18 +307,18 @@ pub(in crate::admin) async fn shutdown(
 }
 
 /// `/shutdown/query`.
-pub(in crate::admin) fn shutdown_query(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) fn shutdown_query(node: &dyn AdminNode) -> HttpResponse {
     reply::json(&json!({ "switch": node.meta().is_shutdown_requested().to_string() }))
 }
 
 /// The version for a setting: the wall clock, as in SOFARegistry 5.4.2. The meta state raises it if
 /// it would not increase.
-pub(in crate::admin) fn clock_version(node: &dyn AdminNode) -> i64 {
+pub(crate) fn clock_version(node: &dyn AdminNode) -> i64 {
     i64::try_from(node.wall_ms()).unwrap_or(i64::MAX)
 }
 
 /// The clock version, raised if necessary above the version stored under `id`.
-pub(in crate::admin) fn next_version(node: &dyn AdminNode, id: &DataInfoId) -> i64 {
+pub(crate) fn next_version(node: &dyn AdminNode, id: &DataInfoId) -> i64 {
     let stored = node.meta().provided(id).map(|it| it.version);
     let now = clock_version(node);
     stored.map_or(now, |stored| now.max(stored.saturating_add(1)))

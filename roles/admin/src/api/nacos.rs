@@ -1,7 +1,7 @@
 //! The Nacos admin endpoints that list clients and move them to other nodes. Requests for these
 //! paths on the Nacos port are handed over to this server.
 
-pub(in crate::admin) mod moves;
+pub(crate) mod moves;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,6 +9,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_base::http::params::canonical;
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::model::names::{DEFAULT_INSTANCE_ID, DataInfoId};
 use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::query::{
@@ -18,13 +20,11 @@ use rollcall_io::http::HttpResponse;
 use serde_json::{Map, Value, json};
 
 use super::{ApiCall, discovery};
-use crate::admin::endpoint::NacosView;
-use crate::admin::gather::{self, JsonStream};
-use crate::admin::node::{AdminNode, QueryError};
-use crate::http::params::canonical;
-use crate::http::reply::ApiError;
+use crate::endpoint::NacosView;
+use crate::gather::{self, JsonStream};
+use crate::node::{AdminNode, QueryError};
 
-pub(in crate::admin) use moves::move_clients;
+pub(crate) use moves::move_clients;
 
 /// The default fraction by which a node may deviate from its share of clients.
 const LOADER_FACTOR: f64 = 0.1;
@@ -32,7 +32,7 @@ const LOADER_FACTOR: f64 = 0.1;
 const ENVELOPE: [&str; 2] = [r#"{"code":0,"message":"success","data":"#, "}"];
 
 /// `/nacos/v2/core/loader/…`, `/nacos/v2/ns/client/…` and their version 3 equivalents.
-pub(in crate::admin) async fn show(
+pub(crate) async fn show(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
     view: NacosView,

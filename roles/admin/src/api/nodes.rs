@@ -4,6 +4,8 @@ pub(super) mod remote;
 
 use std::collections::BTreeMap;
 
+use rollcall_base::config::SofaFormat;
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::http::HttpResponse;
@@ -12,10 +14,8 @@ use serde_json::{Map, Value, json};
 
 use super::json::Url;
 use super::{ApiCall, discovery, format};
-use crate::admin::Role;
-use crate::admin::node::{AdminNode, ClusterFacts, NodeFacts, NodePhase};
-use crate::config::SofaFormat;
-use crate::http::reply::{self, ApiError};
+use crate::Role;
+use crate::node::{AdminNode, ClusterFacts, NodeFacts, NodePhase};
 
 /// A node in the list of one role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,10 +146,7 @@ async fn by_center(
 
 /// `/digest/{type}/node/query` on the meta port: the nodes of a role by data center, with their
 /// states.
-pub(in crate::admin) async fn query(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn query(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let (role, format) = (parse_role(&call.capture)?, node.facts().sofa_format);
     let mut centers = Map::new();
     for (center, nodes) in by_center(node, call, role).await {
@@ -207,10 +204,7 @@ fn serving_hosts(nodes: &[RoleNode]) -> Vec<&str> {
 /// `/digest/{type}/serverList/query` on the session port: the host of each node that serves a role
 /// in this data center. With `details=true`, all nodes of the role with their states, which is how
 /// another data center lists them.
-pub(in crate::admin) fn server_list(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) fn server_list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let nodes = local(node, call, parse_role(&call.capture)?);
     Ok(match call.params.boolean("details")? {
         Some(true) => reply::json(&nodes),
@@ -220,7 +214,7 @@ pub(in crate::admin) fn server_list(
 
 /// `/digest/{type}/serverList/query` on the data port: the same by data center. As in SOFARegistry
 /// 5.4.2, the list of data nodes excludes this node.
-pub(in crate::admin) async fn server_list_by_center(
+pub(crate) async fn server_list_by_center(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

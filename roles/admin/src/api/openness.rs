@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern, Permission};
 use rollcall_core::meta::{Blacklist, MetaCommand, MetaState};
 use rollcall_core::model::names::DataInfoId;
@@ -13,10 +15,8 @@ use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::admin::node::AdminNode;
-use crate::admin::node::split_refusal;
-use crate::http::access::AccessPolicy;
-use crate::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
+use crate::node::AdminNode;
+use crate::node::split_refusal;
 
 /// The number of warnings for one change.
 const WARNINGS_MAX: usize = 20;

@@ -10,16 +10,16 @@ use serde_json::to_vec;
 
 use super::session_nodes::{self, ClientServices};
 use super::{data, nacos, nodes, services, session, voter_list};
-use crate::admin::node::AdminNode;
-use crate::admin::peer_query::{AdminPeerQuery, OperatorQuery};
-use crate::admin::{catalog, history, overrides, survey};
+use crate::node::AdminNode;
+use crate::peer_query::{AdminPeerQuery, OperatorQuery};
+use crate::{catalog, history, overrides, survey};
 
 /// How long to wait for another node's answer.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
+pub const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This node's answer as JSON. Returns `None` if the answer would be incomplete or too large for a
 /// peer link.
-pub(crate) async fn answer(node: Rc<dyn AdminNode>, query: AdminPeerQuery) -> Option<Vec<u8>> {
+pub async fn answer(node: Rc<dyn AdminNode>, query: AdminPeerQuery) -> Option<Vec<u8>> {
     let response = match query {
         AdminPeerQuery::Registrations(kinds, id) => session::of_service(&node, kinds, id).await,
         AdminPeerQuery::Datum(id) => data::local_datum(&node, &id).await,

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::rc::Rc;
 
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::Name;
 use rollcall_core::query::ConnectionRow;
@@ -13,18 +14,17 @@ use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 
 use super::{ApiCall, json as shape};
-use crate::admin::endpoint::Listing;
-use crate::admin::gather::JsonStream;
-use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::peer_query::{RowFilter, ScanTable};
-use crate::admin::survey::connections::of_older_node;
-use crate::admin::survey::listing::{ServiceListing, ServiceSearch};
-use crate::admin::survey::registration::RegistrationList;
-use crate::admin::survey::scan::{ClusterScan, ResultBudget, ScanRow};
-use crate::http::reply::{self, ApiError};
+use crate::endpoint::Listing;
+use crate::gather::JsonStream;
+use crate::node::{AdminNode, QueryError};
+use crate::peer_query::{RowFilter, ScanTable};
+use crate::survey::connections::of_older_node;
+use crate::survey::listing::{ServiceListing, ServiceSearch};
+use crate::survey::registration::RegistrationList;
+use crate::survey::scan::{ClusterScan, ResultBudget, ScanRow};
 
 /// Calls the handler of a listing.
-pub(in crate::admin) async fn list(
+pub(crate) async fn list(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
     listing: Listing,

@@ -13,9 +13,9 @@ use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::dns::search::{NameMatch, NameMatcher, NameSearch};
 use rollcall_core::query::{DataInfoIdRow, DatumRow, Query};
 
-use crate::admin::gather::{deadline, for_each};
-use crate::admin::node::{AdminNode, Pending, QueryError};
-use crate::admin::peer_query::AdminPeerQuery;
+use crate::gather::{deadline, for_each};
+use crate::node::{AdminNode, Pending, QueryError};
+use crate::peer_query::AdminPeerQuery;
 
 /// The sorted names of all services with publishers in the tenant and group of `of`.
 pub(crate) async fn names(node: Rc<dyn AdminNode>, of: DataInfoId) -> Option<Vec<String>> {
@@ -29,10 +29,7 @@ pub(crate) async fn names(node: Rc<dyn AdminNode>, of: DataInfoId) -> Option<Vec
 }
 
 /// Resolves DNS names against all services of the cluster that anonymous clients may see.
-pub(crate) async fn resolve(
-    node: Rc<dyn AdminNode>,
-    sought: Vec<NameSearch>,
-) -> Option<Vec<NameMatch>> {
+pub async fn resolve(node: Rc<dyn AdminNode>, sought: Vec<NameSearch>) -> Option<Vec<NameMatch>> {
     let pending = query_peers(&*node, &AdminPeerQuery::Named(sought.clone()));
     let mut found = resolve_local(&*node, &sought).await.ok()?;
     for response in responses(&*node, pending).await? {
@@ -72,7 +69,7 @@ async fn responses(
 
 /// Resolves DNS names against the services stored on this node. Those that anonymous clients may
 /// not see are skipped, so they neither reveal themselves nor hide a service with a similar name.
-pub(in crate::admin) async fn resolve_local(
+pub(crate) async fn resolve_local(
     node: &dyn AdminNode,
     sought: &[NameSearch],
 ) -> Result<Vec<NameMatch>, QueryError> {
@@ -90,7 +87,7 @@ pub(in crate::admin) async fn resolve_local(
 }
 
 /// The names of this node's services with publishers in the tenant and group of `of`.
-pub(in crate::admin) async fn local_names(
+pub(crate) async fn local_names(
     node: &dyn AdminNode,
     of: &DataInfoId,
 ) -> Result<Vec<String>, QueryError> {

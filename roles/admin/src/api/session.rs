@@ -5,6 +5,9 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_base::config::SofaFormat;
+use rollcall_base::http::params;
+use rollcall_base::http::reply::{ApiError, JSON, json, text, typed, wants_text};
 use rollcall_core::limits;
 use rollcall_core::meta::overrides::effective_instances;
 use rollcall_core::model::names::DataInfoId;
@@ -18,12 +21,9 @@ use serde_json::Value;
 
 use super::session_nodes::{self, Reach};
 use super::{ApiCall, discovery, format, json as shape, nodes};
-use crate::admin::gather::{self, JsonStream};
-use crate::admin::node::{AdminNode, QueryError, label};
-use crate::admin::peer_query::{AdminPeerQuery, RegistrationKinds};
-use crate::config::SofaFormat;
-use crate::http::params;
-use crate::http::reply::{ApiError, JSON, json, text, typed, wants_text};
+use crate::gather::{self, JsonStream};
+use crate::node::{AdminNode, QueryError, label};
+use crate::peer_query::{AdminPeerQuery, RegistrationKinds};
 
 impl RegistrationKinds {
     fn parse(text: &str) -> Result<Self, ApiError> {
@@ -92,7 +92,7 @@ impl DigestStyle {
 }
 
 /// `/digest/{type}/data/query?dataInfoId=`.
-pub(in crate::admin) async fn by_data_info_id(
+pub(crate) async fn by_data_info_id(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -143,7 +143,7 @@ pub(super) async fn of_service(
 }
 
 /// `/digest/{type}/connect/query` with `["ip:port"]`.
-pub(in crate::admin) async fn by_connection(
+pub(crate) async fn by_connection(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -262,10 +262,7 @@ async fn close_list(
 }
 
 /// `/digest/data/count`.
-pub(in crate::admin) async fn count(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn count(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let counts = gather::counts(node).await?;
     let hidden = hidden_subscribers(node).await?;
     let line = format!(
@@ -298,7 +295,7 @@ async fn hidden_subscribers(node: &dyn AdminNode) -> Result<u64, QueryError> {
 }
 
 /// A line of text, labelled as JSON as in SOFARegistry 5.4.2 unless the client accepts only text.
-pub(in crate::admin) fn text_line(call: &ApiCall, line: String) -> HttpResponse {
+pub(crate) fn text_line(call: &ApiCall, line: String) -> HttpResponse {
     if wants_text(call.headers()) {
         text(line)
     } else {
@@ -307,7 +304,7 @@ pub(in crate::admin) fn text_line(call: &ApiCall, line: String) -> HttpResponse 
 }
 
 /// `/digest/pushSwitch`.
-pub(in crate::admin) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
     let push_switch = if node.meta().is_push_stopped() {
         "closed"
     } else {
@@ -317,9 +314,7 @@ pub(in crate::admin) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
 }
 
 /// `/digest/getDataInfoIdList`.
-pub(in crate::admin) async fn data_info_ids(
-    node: &Rc<dyn AdminNode>,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn data_info_ids(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
     JsonStream::respond(node, async |out| {
         let query = |after| Query::DataInfoIds { after };
         out.list(query, async |out, row: DataInfoIdRow| {
@@ -331,9 +326,7 @@ pub(in crate::admin) async fn data_info_ids(
 }
 
 /// `/digest/checkSumDataInfoIdList`: Java's `hashCode` of the set of ids, for comparing servers.
-pub(in crate::admin) async fn data_info_ids_checksum(
-    node: &dyn AdminNode,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn data_info_ids_checksum(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
     let mut sum = 0_i32;
     gather::for_each(
         node,
@@ -353,7 +346,7 @@ pub(in crate::admin) async fn data_info_ids_checksum(
 ///
 /// Sorting needs the whole response in memory, so only one such request runs at a time, and the
 /// number of ids is limited.
-pub(in crate::admin) async fn data_info_ids_by_count(
+pub(crate) async fn data_info_ids_by_count(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -458,7 +451,7 @@ impl RegistrationCounts {
 
 /// `/digest/data/queryPublisher?dataInfoId=`: a short entry for each publisher of a service.
 /// `/digest/data/zone/queryPublisher` covers only the session nodes of this zone.
-pub(in crate::admin) async fn publishers_of(
+pub(crate) async fn publishers_of(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
     reach: Reach,
@@ -509,9 +502,7 @@ pub(in crate::admin) async fn publishers_of(
 }
 
 /// `/connections/query`: the addresses of all clients.
-pub(in crate::admin) async fn connections(
-    node: &Rc<dyn AdminNode>,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn connections(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
     JsonStream::respond(node, async |out| {
         let query = |after| Query::Connections {
             address: None,
@@ -526,7 +517,7 @@ pub(in crate::admin) async fn connections(
 }
 
 /// `/connections/details`: the details of all connections, or of the one with `address=ip:port`.
-pub(in crate::admin) async fn connection_details(
+pub(crate) async fn connection_details(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

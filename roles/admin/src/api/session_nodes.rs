@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use rollcall_base::http::params;
+use rollcall_base::http::reply::{self, ApiError, CommonResponse, GenericResponse};
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::query::{
@@ -17,15 +19,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
 use super::{ApiCall, format, nodes};
-use crate::admin::node::{AdminNode, QueryError, label};
-use crate::admin::peer_query::{AdminPeerQuery, OperatorQuery};
-use crate::admin::{Role, gather};
-use crate::http::params;
-use crate::http::reply::{self, ApiError, CommonResponse, GenericResponse};
+use crate::node::{AdminNode, QueryError, label};
+use crate::peer_query::{AdminPeerQuery, OperatorQuery};
+use crate::{Role, gather};
 
 /// Which session nodes a request covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::admin) enum Reach {
+pub(crate) enum Reach {
     /// Those in the zone of this node.
     Zone,
     Cluster,
@@ -97,10 +97,7 @@ pub(super) fn disabled_addresses(node: &dyn AdminNode) -> Vec<IpAddr> {
 }
 
 /// `/api/clientManager/zone/queryClientOff`: the disabled addresses, by session node.
-pub(in crate::admin) async fn disabled_by_node(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> HttpResponse {
+pub(crate) async fn disabled_by_node(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let others = ask_operator(node, Reach::Zone, OperatorQuery::DisabledAddresses).await;
     let own = node.facts().roles.session;
     let own = own.then(|| {
@@ -134,7 +131,7 @@ pub(super) async fn applied_version(node: &dyn AdminNode) -> Result<i64, QueryEr
 
 /// `/api/clientManager/persistence/checkVersion?version=`: succeeds when every session node has
 /// applied this version of the list of disabled clients.
-pub(in crate::admin) async fn check_version(
+pub(crate) async fn check_version(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -259,7 +256,7 @@ fn add(
 }
 
 /// `/digest/data/queryDetail?ips=`: the services of the clients at these addresses, on all nodes.
-pub(in crate::admin) async fn services_of_clients(
+pub(crate) async fn services_of_clients(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

@@ -1,18 +1,18 @@
 //! The switches of the meta port, and the clients that receive pushes while pushes are stopped.
 
+use rollcall_base::config::SofaFormat;
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::meta::address_lists::AddressList;
 use rollcall_core::meta::{MetaCommand, MetaRefusal, Switch};
 use rollcall_io::http::HttpResponse;
 use serde_json::{Map, json};
 
 use super::{ApiCall, address_lists, meta};
-use crate::admin::node::AdminNode;
-use crate::admin::node::split_refusal;
-use crate::config::SofaFormat;
-use crate::http::reply::{self, ApiError};
+use crate::node::AdminNode;
+use crate::node::split_refusal;
 
 /// `/digest/pushSwitch`: the fields of SOFARegistry 5.4.2 and of 6.x, which do not collide.
-pub(in crate::admin) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
     let is_v6 = node.facts().sofa_format == SofaFormat::V6;
     let (settings, mut fields) = (node.meta(), Map::new());
     let mut add = |name: &str, text: &str| fields.insert(name.to_owned(), text.into());
@@ -33,7 +33,7 @@ pub(in crate::admin) fn push_switch(node: &dyn AdminNode) -> HttpResponse {
 }
 
 /// `/renewSwitch/get`: the switches as strings, with `"null"` for one that was never set.
-pub(in crate::admin) fn renew_switches(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) fn renew_switches(node: &dyn AdminNode) -> HttpResponse {
     let meta = node.meta();
     let text = |switch| {
         meta.switch(switch)
@@ -47,7 +47,7 @@ pub(in crate::admin) fn renew_switches(node: &dyn AdminNode) -> HttpResponse {
 
 /// `/stopPushDataSwitch/…` and `/renewSwitch/…`. Stopping or resuming pushes also empties the list
 /// of `grayOpen`.
-pub(in crate::admin) async fn set(
+pub(crate) async fn set(
     node: &dyn AdminNode,
     switches: &[Switch],
     on: bool,
@@ -71,7 +71,7 @@ pub(in crate::admin) async fn set(
 
 /// `/stopPushDataSwitch/grayOpen` with `{"ips":[…]}`: replaces the list of clients that receive
 /// pushes while pushes are stopped.
-pub(in crate::admin) async fn gray_open(
+pub(crate) async fn gray_open(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

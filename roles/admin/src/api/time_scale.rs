@@ -1,25 +1,22 @@
 //! Shows and switches the scale of `lastRefTime` in Nacos lists.
 
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::meta::time_scale;
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
 use super::ApiCall;
-use crate::admin::node::AdminNode;
-use crate::admin::node::split_refusal;
-use crate::http::reply::{self, ApiError};
+use crate::node::AdminNode;
+use crate::node::split_refusal;
 
 /// `GET /api/nacos/last-ref-time`.
-pub(in crate::admin) fn show(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) fn show(node: &dyn AdminNode) -> HttpResponse {
     reply::json(&json!({"scale": time_scale::current(&node.meta()).as_str()}))
 }
 
 /// `POST /api/nacos/last-ref-time?scale=`.
-pub(in crate::admin) async fn set(
-    node: &dyn AdminNode,
-    call: &ApiCall,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let scale = call.params.required("scale")?.parse::<TimeScale>();
     let scale = scale.map_err(|()| ApiError::Parameter {
         name: "scale",

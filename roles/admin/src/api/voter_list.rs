@@ -3,9 +3,9 @@
 use rollcall_core::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::admin::faults;
-use crate::admin::node::{AdminNode, ClusterFacts};
-use crate::admin::peer_query::{AdminPeerQuery, OperatorQuery};
+use crate::faults;
+use crate::node::{AdminNode, ClusterFacts};
+use crate::peer_query::{AdminPeerQuery, OperatorQuery};
 
 /// A voting member of the Raft group. It may be down.
 #[derive(Debug, Serialize, Deserialize)]

@@ -6,22 +6,22 @@ mod plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use rollcall_base::http::params::{Params, json_body};
+use rollcall_base::http::reply::{self, ApiError, GenericResponse};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
 use super::nodes::host_of;
 use super::{ApiCall, cluster, discovery, voter_list};
-use crate::admin::node::{AdminNode, ClusterFacts};
-use crate::http::params::{Params, json_body};
-use crate::http::reply::{self, ApiError, GenericResponse};
+use crate::node::{AdminNode, ClusterFacts};
 use plan::Candidate;
 
 /// `/api/cluster/meta/add?node=` and `/api/cluster/meta/remove?node=`: starts or stops the meta
 /// role on a node. A node that is down can be removed too.
 ///
 /// With `replacing=`, a node is added only if that other node can be removed afterwards.
-pub(in crate::admin) async fn change(
+pub(crate) async fn change(
     node: &dyn AdminNode,
     call: &ApiCall,
     runs_meta: bool,
@@ -72,7 +72,7 @@ fn absent_voter(cluster: &ClusterFacts, name: &str) -> Option<NodeId> {
 
 /// `/api/cluster/meta/recover`: restarts the cluster from this node's state after a majority of
 /// meta nodes was permanently lost.
-pub(in crate::admin) async fn recover(node: &dyn AdminNode) -> HttpResponse {
+pub(crate) async fn recover(node: &dyn AdminNode) -> HttpResponse {
     match node.recover().await {
         Ok(resumed) => reply::json(&GenericResponse {
             success: true,
@@ -87,7 +87,7 @@ pub(in crate::admin) async fn recover(node: &dyn AdminNode) -> HttpResponse {
 
 /// `/manage/queryPeer`: the hosts of the voters, including those that are down. Voters that share a
 /// host have their ports too.
-pub(in crate::admin) async fn peers(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+pub(crate) async fn peers(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let Some(cluster) = node.cluster() else {
         return reply::json(&[discovery::local_host(node, &node.facts(), &call.request)]);
     };
@@ -108,7 +108,7 @@ pub(in crate::admin) async fn peers(node: &dyn AdminNode, call: &ApiCall) -> Htt
 
 /// `/manage/changePeer` with the form field `ipAddressList`: makes exactly these nodes the meta
 /// nodes, or changes nothing.
-pub(in crate::admin) async fn change_peers(
+pub(crate) async fn change_peers(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -129,7 +129,7 @@ pub(in crate::admin) async fn change_peers(
 
 /// `/manage/resetPeer` with this node in the form field `ipAddressList`: makes it the only meta
 /// node after the majority was lost.
-pub(in crate::admin) async fn reset_peers(
+pub(crate) async fn reset_peers(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
@@ -152,7 +152,7 @@ pub(in crate::admin) async fn reset_peers(
 }
 
 /// `/manage/removePeer` with `{"ip":"dataCenter"}`: removes all of these voters, or none.
-pub(in crate::admin) async fn remove_peers(
+pub(crate) async fn remove_peers(
     node: &Rc<dyn AdminNode>,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {

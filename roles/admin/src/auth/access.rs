@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::HeaderMap;
+use rollcall_base::config::MaskedString;
+use rollcall_base::http::access::{AccessPolicy, bearer, is_operator_certificate};
+use rollcall_base::http::browser::is_from_browser;
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole};
 use rollcall_core::gateway::GuessTarget;
 use rollcall_core::meta::MetaState;
@@ -14,19 +18,15 @@ use rollcall_io::http::{OverTls, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 
 use super::config_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
-use crate::admin::routes::Route;
-use crate::config::MaskedString;
-use crate::http::access::{AccessPolicy, bearer, is_operator_certificate};
-use crate::http::browser::is_from_browser;
-use crate::http::reply::ApiError;
+use crate::routes::Route;
 
 /// How a request was authenticated, and the admin role that this grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::admin) struct AdminGrant {
+pub(crate) struct AdminGrant {
     method: AuthMethod,
-    pub(in crate::admin) admin_role: AdminRole,
+    pub(crate) admin_role: AdminRole,
     /// Empty unless the route uses configuration entries.
-    pub(in crate::admin) configs: ConfigRights,
+    pub(crate) configs: ConfigRights,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ enum CredentialCheck {
 pub(super) struct VerifiedSecret;
 
 /// Authorizes a request for `route`.
-pub(in crate::admin) fn check(
+pub(crate) fn check(
     policy: &AccessPolicy,
     route: &Route,
     head: &RequestHead,
@@ -200,7 +200,7 @@ fn authenticate(
 
 /// Checks the admin token, or an access key given as `name:secret`. The error is how long the
 /// address must wait because of earlier wrong secrets.
-pub(in crate::admin) fn check_secret(
+pub(crate) fn check_secret(
     policy: &AccessPolicy,
     given: &str,
     peer: SocketAddr,
@@ -286,7 +286,7 @@ fn missing_credentials(policy: &AccessPolicy, is_local: bool) -> ApiError {
 }
 
 /// The error for a valid key or certificate whose role is insufficient.
-pub(in crate::admin) fn permission_denied(needs: AdminRole) -> ApiError {
+pub(crate) fn permission_denied(needs: AdminRole) -> ApiError {
     let why = match needs {
         AdminRole::Nothing | AdminRole::Read => {
             "permission denied: this request needs the read permission (`rollcall access add-key NAME --may read`)"
@@ -304,11 +304,11 @@ pub(in crate::admin) fn permission_denied(needs: AdminRole) -> ApiError {
 #[cfg(test)]
 mod tests {
     use hyper::Method;
+    use rollcall_base::config::Config;
     use rollcall_core::meta::MetaCommand;
 
     use super::*;
-    use crate::admin::{Role, routes};
-    use crate::config::Config;
+    use crate::{Role, routes};
 
     const FAR: &str = "10.0.0.9:5000";
     const NEAR: &str = "127.0.0.1:5000";

@@ -8,6 +8,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rollcall_base::config::redaction::{redact, redact_json, redact_value};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{ApiError, ChangeResult, ChangeWarnings};
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
@@ -15,11 +18,8 @@ use rollcall_io::log_limit::LogLimiter;
 use serde_json::Value;
 
 use super::access::AdminGrant;
-use crate::admin::Role;
-use crate::admin::routes::Route;
-use crate::config::redaction::{redact, redact_json, redact_value};
-use crate::http::params::Params;
-use crate::http::reply::{ApiError, ChangeResult, ChangeWarnings};
+use crate::Role;
+use crate::routes::Route;
 
 /// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
 const REFUSAL_LOG_LINES: u32 = 30;
@@ -30,14 +30,14 @@ const PARAMS_BYTES_MAX: usize = 1 << 10;
 
 /// Logs rejected requests.
 #[derive(Default)]
-pub(in crate::admin) struct AuditLog {
+pub(crate) struct AuditLog {
     refusals: RefCell<BTreeMap<&'static str, LogLimiter>>,
 }
 
 impl AuditLog {
     /// Logs a rejected request: as a warning if its credentials or host name were the cause,
     /// otherwise at debug level.
-    pub(in crate::admin) fn log_rejection(
+    pub(crate) fn log_rejection(
         &self,
         role: Role,
         head: &RequestHead,
@@ -100,7 +100,7 @@ fn remember(mut record: AuditRecord) {
 }
 
 /// Audits a change that did not come through an admin port. Call it on the control executor.
-pub(crate) fn audit_change(
+pub fn audit_change(
     action: &str,
     params: &str,
     caller: &str,
@@ -135,14 +135,14 @@ pub(crate) fn audit_change(
 struct ChangeDetail(String);
 
 /// Attaches a text for the audit line, in place of a body that must not be logged.
-pub(in crate::admin) fn with_detail(mut response: HttpResponse, detail: String) -> HttpResponse {
+pub(crate) fn with_detail(mut response: HttpResponse, detail: String) -> HttpResponse {
     let detail = ChangeDetail(truncated(redact(&detail)));
     response.extensions_mut().insert(detail);
     response
 }
 
 /// An admin change in progress, which is logged when it finishes or is dropped.
-pub(in crate::admin) struct AuditEntry {
+pub(crate) struct AuditEntry {
     role: Role,
     grant: AdminGrant,
     path: String,
@@ -165,7 +165,7 @@ impl Drop for AuditEntry {
 }
 
 impl AuditEntry {
-    pub(in crate::admin) fn new(
+    pub(crate) fn new(
         role: Role,
         route: &Route,
         grant: AdminGrant,
@@ -189,7 +189,7 @@ impl AuditEntry {
     }
 
     /// Logs the outcome, and records it for the console.
-    pub(in crate::admin) fn finish(mut self, outcome: &Result<HttpResponse, ApiError>, at_ms: u64) {
+    pub(crate) fn finish(mut self, outcome: &Result<HttpResponse, ApiError>, at_ms: u64) {
         self.is_logged = true;
         if let Ok(response) = outcome
             && let Some(ChangeDetail(detail)) = response.extensions().get()

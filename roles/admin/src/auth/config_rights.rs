@@ -2,11 +2,10 @@
 //!
 //! Entries often hold passwords, so an admin role below the highest grants only their names.
 
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{ANONYMOUS, AccessKey, Pattern, Permission};
 use rollcall_core::meta::MetaState;
 use rollcall_core::meta::config::ConfigKey;
-
-use crate::http::reply::ApiError;
 
 const EVERYTHING: &str = "*";
 

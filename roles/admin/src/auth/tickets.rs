@@ -14,6 +14,8 @@ use std::time::Duration;
 use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderValue, ORIGIN};
 use hyper::{HeaderMap, Method};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use rollcall_base::config::MaskedString;
+use rollcall_base::http::access::{AccessPolicy, bearer};
 use rollcall_core::auth::AccessKey;
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::meta::MetaState;
@@ -21,8 +23,6 @@ use rollcall_io::host::random_bytes;
 use rollcall_io::http::RequestHead;
 
 use super::access::VerifiedSecret;
-use crate::config::MaskedString;
-use crate::http::access::{AccessPolicy, bearer};
 
 /// The cookie's name. Browsers send the cookie only to this host, but to all of its ports.
 const COOKIE_NAME: &str = "rollcall";
@@ -36,14 +36,14 @@ const PURPOSE: &str = "rollcall console";
 const TOKEN_KEY_NAME: &str = "";
 
 /// Issues and verifies tickets.
-pub(in crate::admin) struct Tickets {
+pub(crate) struct Tickets {
     root: Secret,
 }
 
 impl Tickets {
     /// Without a cluster secret, a random one is used, and tickets are valid only on this node
     /// until it exits.
-    pub(in crate::admin) fn new(access: &AccessPolicy) -> Self {
+    pub(crate) fn new(access: &AccessPolicy) -> Self {
         let random_secret = || {
             let text = random_bytes::<32>().map(|byte| format!("{byte:02x}"));
             Secret::new(text.concat().as_bytes()).expect("the length is valid for a secret")
@@ -54,7 +54,7 @@ impl Tickets {
     }
 
     /// The cookie for a credential, or `None` if that is neither the token nor an access key.
-    pub(in crate::admin) fn issue(
+    pub(crate) fn issue(
         &self,
         credential: &str,
         access: &AccessPolicy,
@@ -88,13 +88,13 @@ impl Tickets {
     }
 
     /// The cookie that deletes a ticket.
-    pub(in crate::admin) fn clear_cookie() -> HeaderValue {
+    pub(crate) fn clear_cookie() -> HeaderValue {
         HeaderValue::from_static("rollcall=; Path=/console; Max-Age=0; HttpOnly; SameSite=Strict")
     }
 
     /// Returns the request with its ticket's secret added as a bearer token. Returns `None` if it
     /// has no valid ticket or already has a bearer token.
-    pub(in crate::admin) fn redeem(
+    pub(crate) fn redeem(
         &self,
         head: &RequestHead,
         access: &AccessPolicy,
@@ -144,7 +144,7 @@ fn key_credential(
 }
 
 /// A copy of the request with a secret that was already verified as its bearer token.
-pub(in crate::admin) fn with_bearer(head: &RequestHead, credential: &str) -> Option<RequestHead> {
+pub(crate) fn with_bearer(head: &RequestHead, credential: &str) -> Option<RequestHead> {
     let mut head = head.clone();
     let credential = HeaderValue::from_str(&format!("Bearer {credential}")).ok()?;
     head.headers.insert(AUTHORIZATION, credential);
@@ -166,7 +166,7 @@ fn tickets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 /// Whether the request is a read or comes from a page of this origin. Other origins cannot see the
 /// response to a read. A form from another port of this host is same-site and carries the cookie,
 /// so its origin must be checked.
-pub(in crate::admin) fn is_read_or_same_origin(head: &RequestHead) -> bool {
+pub(crate) fn is_read_or_same_origin(head: &RequestHead) -> bool {
     if [Method::GET, Method::HEAD].contains(&head.method) {
         return true;
     }

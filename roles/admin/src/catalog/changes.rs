@@ -1,5 +1,6 @@
 //! Commits and audits the changes of namespaces and switches.
 
+use rollcall_base::runtime::messages::catalog::{NamespaceChange, ToolError, ToolErrorCode};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::meta::{MetaCommand, MetaRefusal, MetaState, nacos_switches, namespaces};
@@ -8,9 +9,8 @@ use rollcall_core::protocol::nacos::tools::namespace_name;
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_core::protocol::nacos::tools::switches::NacosSwitch;
 
-use crate::admin::audit_change;
-use crate::admin::node::ProposalError;
-use crate::runtime::messages::catalog::{NamespaceChange, ToolError, ToolErrorCode};
+use crate::audit_change;
+use crate::node::ProposalError;
 
 use super::context::{Context, Pieces};
 use super::namespaces::find;

@@ -14,9 +14,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::admin::gather::{self, deadline, for_each};
-use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::peer_query::{CatalogPeerQuery, ScanFilter};
+use crate::gather::{self, deadline, for_each};
+use crate::node::{AdminNode, QueryError};
+use crate::peer_query::{CatalogPeerQuery, ScanFilter};
 
 use super::context::{Context, Pieces, ask, core_failure, unavailable};
 use super::scan::{self, ByName, Scan};

@@ -3,19 +3,19 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
+use rollcall_base::runtime::messages::catalog::{CatalogBody, CatalogRequest, ResponseMemory};
 use rollcall_core::auth::{AdminRole, Permission};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, NodeId};
+use rollcall_meta::database::decode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::admin::node::{AdminNode, Pending, QueryError};
-use crate::admin::peer_query::{AdminPeerQuery, CatalogPeerQuery};
-use crate::meta::database::decode;
-use crate::runtime::messages::catalog::{CatalogBody, CatalogRequest, ResponseMemory};
+use crate::node::{AdminNode, Pending, QueryError};
+use crate::peer_query::{AdminPeerQuery, CatalogPeerQuery};
 
 /// The JSON of a response.
 pub(super) type Pieces = Vec<Bytes>;

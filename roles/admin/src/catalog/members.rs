@@ -2,17 +2,17 @@
 
 use std::net::SocketAddr;
 
+use rollcall_base::runtime::messages::catalog::MemberSelection;
+use rollcall_base::runtime::release::Release;
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::tools::nodes::{NacosMember, infer_ports};
 use rollcall_io::executor::rt;
 use serde::{Deserialize, Serialize};
 
-use crate::admin::node::{AdminNode, ClusterFacts};
-use crate::admin::peer_query::CatalogPeerQuery;
-use crate::admin::readiness;
-use crate::runtime::messages::catalog::MemberSelection;
-use crate::runtime::release::Release;
+use crate::node::{AdminNode, ClusterFacts};
+use crate::peer_query::CatalogPeerQuery;
+use crate::readiness;
 
 use super::context::{Context, Pieces, ask, unavailable};
 

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_base::runtime::messages::catalog::{CatalogRequest, ToolError, ToolErrorCode};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::Refusal;
 use rollcall_core::meta::namespaces;
 use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceView;
 use rollcall_core::protocol::nacos::tools::{ToolApi, instance_id, namespace_name};
-
-use crate::runtime::messages::catalog::{CatalogRequest, ToolError, ToolErrorCode};
 
 use super::context::{Context, Pieces};
 use super::scan::{self, ByName};

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use rollcall_base::http::params::data_info_id;
 use rollcall_core::model::names::{DataInfoId, NodeId};
 
-use crate::admin::node::AdminNode;
-use crate::admin::peer_query::{AdminPeerQuery, ScanFilter, ServiceFilter, Survey};
-use crate::admin::survey::services::ServiceRows;
-use crate::http::params::data_info_id;
+use crate::node::AdminNode;
+use crate::peer_query::{AdminPeerQuery, ScanFilter, ServiceFilter, Survey};
+use crate::survey::services::ServiceRows;
 
 use super::context::Context;
 

@@ -10,9 +10,9 @@ use rollcall_core::model::publisher::Publisher;
 use rollcall_core::query::{PageCursor, Query, QueryResult, Selection};
 use serde::{Deserialize, Serialize};
 
-use crate::admin::gather::unexpected_answer;
-use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::peer_query::PageRequest;
+use crate::gather::unexpected_answer;
+use crate::node::{AdminNode, QueryError};
+use crate::peer_query::PageRequest;
 
 /// A service and one of its publishers, or `None` if only names were requested.
 pub(super) type PageRow = (DataInfoId, Option<Arc<Publisher>>);

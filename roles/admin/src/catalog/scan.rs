@@ -16,9 +16,9 @@ use rollcall_core::protocol::nacos::{Instance, ServiceSettings};
 use rollcall_core::query::PageCursor;
 use rollcall_io::executor::rt;
 
-use crate::admin::node::AdminNode;
-use crate::admin::overrides;
-use crate::admin::peer_query::{CatalogPeerQuery, PageRequest, ScanFilter};
+use crate::node::AdminNode;
+use crate::overrides;
+use crate::peer_query::{CatalogPeerQuery, PageRequest, ScanFilter};
 
 use super::context::{Context, ask, core_failure, unavailable};
 use super::older;

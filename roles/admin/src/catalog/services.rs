@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use rollcall_base::runtime::messages::catalog::{
+    InstanceSearch, ServiceSearch, ToolError, ToolErrorCode,
+};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::tools::services::ServiceView;
@@ -11,8 +14,7 @@ use rollcall_core::protocol::nacos::tools::{NamePattern, ToolApi, grouped_name, 
 use rollcall_core::protocol::nacos::{Instance, ServiceSettings, service_info};
 use serde_json::{Value, json};
 
-use crate::admin::peer_query::ScanFilter;
-use crate::runtime::messages::catalog::{InstanceSearch, ServiceSearch, ToolError, ToolErrorCode};
+use crate::peer_query::ScanFilter;
 
 use super::context::{Context, Pieces};
 use super::scan::{self, ByName, Scan};

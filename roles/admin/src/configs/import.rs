@@ -3,19 +3,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_core::meta::config::{ConfigCommand, ConfigEntry, ConfigStore};
 use serde::{Deserialize, Serialize};
 
 use super::{invalid, propose};
-use crate::admin::auth::config_rights::ConfigRights;
-use crate::admin::node::AdminNode;
-use crate::http::reply::ApiError;
+use crate::auth::config_rights::ConfigRights;
+use crate::node::AdminNode;
 
 /// What an import does with one entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum ImportAction {
+pub enum ImportAction {
+    /// The entry does not exist, and is created.
     Create,
     /// The entry exists with the same content and attributes, which is no conflict.
     Unchanged,
@@ -30,18 +31,19 @@ pub(crate) enum ImportAction {
 /// What a batch does to the store as this node has it.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct ImportReport {
+pub struct ImportReport {
     /// One action for each entry, in order.
-    pub(crate) actions: Vec<ImportAction>,
+    pub actions: Vec<ImportAction>,
     /// How much the contents grow.
-    pub(crate) added_bytes: i64,
+    pub added_bytes: i64,
     /// The room in the store before the batch.
-    pub(crate) free_entries: usize,
-    pub(crate) free_bytes: usize,
+    pub free_entries: usize,
+    /// The free bytes in the store before the batch.
+    pub free_bytes: usize,
 }
 
 /// Checks a batch without storing it. `on_conflict` is the action for an entry that exists and differs.
-pub(in crate::admin) fn check(
+pub(crate) fn check(
     node: &dyn AdminNode,
     rights: &ConfigRights,
     entries: &[Arc<ConfigEntry>],
@@ -58,7 +60,7 @@ pub(in crate::admin) fn check(
 }
 
 /// Checks a batch and stores it.
-pub(in crate::admin) async fn store(
+pub(crate) async fn store(
     node: &dyn AdminNode,
     rights: &ConfigRights,
     entries: Vec<Arc<ConfigEntry>>,
@@ -103,7 +105,7 @@ fn report(
 }
 
 /// The number of entries and their keys, for the audit log.
-pub(in crate::admin) fn audit_detail(entries: &[Arc<ConfigEntry>]) -> String {
+pub(crate) fn audit_detail(entries: &[Arc<ConfigEntry>]) -> String {
     let keys: Vec<_> = entries.iter().map(|it| it.key().to_string()).collect();
     format!("entries={} keys={}", keys.len(), keys.join(","))
 }

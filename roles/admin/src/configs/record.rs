@@ -6,7 +6,7 @@ use rollcall_core::meta::config::{ConfigAttributes, ConfigEntry, ConfigKey};
 use serde::{Deserialize, Serialize};
 
 /// The group of an entry that names none.
-pub(crate) const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
+pub const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
 /// Nacos's types, each with its other file extension.
 pub(crate) const KINDS: [(&str, &str); 7] = [
     ("text", "txt"),
@@ -23,29 +23,37 @@ const ENCRYPTED_PREFIX: &str = "cipher-";
 /// An entry with its content. It has no `Debug`, so that it cannot be logged.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct ConfigRecord {
+pub struct ConfigRecord {
+    /// The namespace of the entry.
     #[serde(default)]
-    pub(crate) namespace: String,
+    pub namespace: String,
+    /// The group within the namespace.
     #[serde(default)]
-    pub(crate) group: String,
-    pub(crate) data_id: String,
+    pub group: String,
+    /// The name within the group.
+    pub data_id: String,
     /// If absent, it follows from the extension of the dataId.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
-    pub(crate) kind: Option<String>,
+    pub kind: Option<String>,
+    /// The application that the entry belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) app: Option<String>,
+    pub app: Option<String>,
+    /// A description for operators.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) description: Option<String>,
+    pub description: Option<String>,
+    /// The creation time, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) created_ms: Option<u64>,
+    pub created_ms: Option<u64>,
+    /// The time of the last change, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) modified_ms: Option<u64>,
-    pub(crate) content: Arc<str>,
+    pub modified_ms: Option<u64>,
+    /// The text that clients receive.
+    pub content: Arc<str>,
 }
 
 impl ConfigRecord {
     /// A record without attributes.
-    pub(crate) fn new(key: &ConfigKey, content: Arc<str>) -> Self {
+    pub fn new(key: &ConfigKey, content: Arc<str>) -> Self {
         Self {
             namespace: key.namespace().to_owned(),
             group: key.group().to_owned(),
@@ -73,7 +81,7 @@ impl ConfigRecord {
     }
 
     /// The entry, or why the store cannot take it.
-    pub(crate) fn to_entry(&self, now_ms: u64) -> Result<ConfigEntry, String> {
+    pub fn to_entry(&self, now_ms: u64) -> Result<ConfigEntry, String> {
         let key = key(&self.namespace, &self.group, &self.data_id)?;
         if self.content.trim_ascii().is_empty() {
             return Err("the content is empty, which Nacos clients take for no entry".to_owned());
@@ -104,7 +112,7 @@ pub(crate) fn to_entries(
 }
 
 /// The key with these parts. An empty namespace or group is the default one.
-pub(crate) fn key(namespace: &str, group: &str, data_id: &str) -> Result<ConfigKey, String> {
+pub fn key(namespace: &str, group: &str, data_id: &str) -> Result<ConfigKey, String> {
     let group = if group.is_empty() {
         DEFAULT_GROUP
     } else {
@@ -114,7 +122,7 @@ pub(crate) fn key(namespace: &str, group: &str, data_id: &str) -> Result<ConfigK
 }
 
 /// Refuses an entry whose owner expects it to be stored encrypted.
-pub(crate) fn check_unencrypted(data_id: &str) -> Result<(), String> {
+pub fn check_unencrypted(data_id: &str) -> Result<(), String> {
     match data_id.strip_prefix(ENCRYPTED_PREFIX) {
         None | Some("") => Ok(()),
         Some(_) => Err(format!(
@@ -124,7 +132,7 @@ pub(crate) fn check_unencrypted(data_id: &str) -> Result<(), String> {
 }
 
 /// The type with this name or file extension.
-pub(crate) fn known_kind(text: &str) -> Result<&'static str, String> {
+pub fn known_kind(text: &str) -> Result<&'static str, String> {
     let is = |name: &str| name.eq_ignore_ascii_case(text);
     let found = KINDS.iter().find(|(kind, other)| is(kind) || is(other));
     let error = || {
@@ -142,7 +150,7 @@ fn inferred_kind(data_id: &str) -> &'static str {
 }
 
 /// Describes a JSON error without the value that it quotes.
-pub(crate) fn without_value(error: &serde_json::Error) -> String {
+pub fn without_value(error: &serde_json::Error) -> String {
     let text = error.to_string();
     match text.rsplit_once(", expected ") {
         Some((_, expected)) if text.starts_with("invalid ") => {

@@ -3,37 +3,37 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::config::{ConfigEntry, ConfigKey};
 use rollcall_io::executor::rt;
 
-use crate::admin::auth::config_rights::ConfigRights;
-use crate::admin::node::{AdminNode, NodePhase};
-use crate::http::params::Params;
-use crate::http::reply::ApiError;
+use crate::auth::config_rights::ConfigRights;
+use crate::node::{AdminNode, NodePhase};
 
 /// How many entries are examined before other tasks get a turn.
 const SLICE_ENTRIES: usize = 1_000;
 
 /// The filters of a search. An empty one matches every entry.
-pub(in crate::admin) struct ConfigSearch<'a> {
-    pub(in crate::admin) namespace: &'a str,
-    pub(in crate::admin) group: &'a str,
+pub(crate) struct ConfigSearch<'a> {
+    pub(crate) namespace: &'a str,
+    pub(crate) group: &'a str,
     /// A part of the dataId, in any case.
-    pub(in crate::admin) named: &'a str,
+    pub(crate) named: &'a str,
     /// The last entry of the previous page.
-    pub(in crate::admin) after: Option<ConfigKey>,
+    pub(crate) after: Option<ConfigKey>,
 }
 
 /// A page of results.
-pub(in crate::admin) struct FoundConfigs {
-    pub(in crate::admin) entries: Vec<Arc<ConfigEntry>>,
+pub(crate) struct FoundConfigs {
+    pub(crate) entries: Vec<Arc<ConfigEntry>>,
     /// The parameter `after` of the next page, if there is one.
-    pub(in crate::admin) next: Option<String>,
+    pub(crate) next: Option<String>,
 }
 
 impl<'a> ConfigSearch<'a> {
     /// The search in the parameters `namespace`, `group`, `named` and `after`.
-    pub(in crate::admin) fn from_params(params: &'a Params) -> Result<Self, ApiError> {
+    pub(crate) fn from_params(params: &'a Params) -> Result<Self, ApiError> {
         let filter = |name| params.raw(name).unwrap_or_default().trim();
         let after = params.value("after").map(|text| {
             let mut parts = text.splitn(3, '/');
@@ -52,7 +52,7 @@ impl<'a> ConfigSearch<'a> {
     }
 
     /// The first `limit` matches that the caller may list.
-    pub(in crate::admin) async fn run(
+    pub(crate) async fn run(
         &self,
         node: &dyn AdminNode,
         rights: &ConfigRights,

@@ -5,14 +5,14 @@ use std::net::IpAddr;
 
 use hyper::StatusCode;
 use maud::{Markup, html};
+use rollcall_base::http::reply::{ApiError, ChangeResult, ChangedService};
 use rollcall_io::http::HttpResponse;
 
 use super::{PageContext, RenderedPage, figures, message_page, parts, redirect};
-use crate::admin::endpoint::ConsoleAction;
-use crate::admin::peer_query::{ConnectionFilter, Survey};
-use crate::admin::survey::connections::local_connections;
-use crate::admin::survey::survey_cluster;
-use crate::http::reply::{ApiError, ChangeResult, ChangedService};
+use crate::endpoint::ConsoleAction;
+use crate::peer_query::{ConnectionFilter, Survey};
+use crate::survey::connections::local_connections;
+use crate::survey::survey_cluster;
 
 impl ConsoleAction {
     fn title(self) -> &'static str {
@@ -69,7 +69,7 @@ impl ConsoleAction {
 }
 
 /// Renders the confirmation page.
-pub(in crate::admin) async fn confirmation(
+pub(crate) async fn confirmation(
     context: &PageContext<'_>,
     action: ConsoleAction,
 ) -> Result<Markup, ApiError> {

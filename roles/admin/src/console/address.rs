@@ -2,14 +2,15 @@
 
 use std::net::SocketAddr;
 
+use rollcall_base::config::{Advertise, TlsMode};
+
 use super::ROOT;
-use crate::config::{Advertise, TlsMode};
 
 /// The URL of the console behind an HTTP listener with the given TLS mode.
 ///
 /// A wildcard address cannot be opened, so the advertised host or loopback replaces it. Where TLS is
 /// optional, only a loopback URL is plain HTTP, because signing in sends a secret.
-pub(crate) fn url(listener: SocketAddr, advertise: Option<&Advertise>, tls: TlsMode) -> String {
+pub fn url(listener: SocketAddr, advertise: Option<&Advertise>, tls: TlsMode) -> String {
     let (ip, port) = (listener.ip().to_canonical(), listener.port());
     let (authority, is_loopback) = match advertise {
         _ if !ip.is_unspecified() => (SocketAddr::new(ip, port).to_string(), ip.is_loopback()),

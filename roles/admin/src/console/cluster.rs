@@ -8,8 +8,8 @@ use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
 
 use super::{PageContext, figures, plot};
-use crate::admin::faults::{self, NodeLine};
-use crate::admin::node::{ClusterFacts, SlotFacts};
+use crate::faults::{self, NodeLine};
+use crate::node::{ClusterFacts, SlotFacts};
 
 /// A node's name, or the address of a meta node whose name is not known.
 fn name(cluster: &ClusterFacts, id: NodeId) -> String {
@@ -18,7 +18,7 @@ fn name(cluster: &ClusterFacts, id: NodeId) -> String {
 }
 
 /// `counts` are those of the members that responded, and `silent` are the others.
-pub(in crate::admin) fn show(
+pub(crate) fn show(
     context: &PageContext<'_>,
     cluster: &ClusterFacts,
     counts: &BTreeMap<NodeId, CoreCounts>,

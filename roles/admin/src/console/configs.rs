@@ -4,18 +4,18 @@ mod editor;
 mod textarea;
 
 use maud::{Markup, html};
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::Permission;
 use rollcall_core::limits;
 use rollcall_core::meta::config::{ConfigEntry, ConfigKey};
 use rollcall_io::http::HttpResponse;
 
 use super::{PageContext, figures, link, parts, redirect};
-use crate::admin::configs;
-use crate::admin::configs::search::ConfigSearch;
-use crate::admin::endpoint::{ConfigPage, console_path};
-use crate::http::reply::ApiError;
+use crate::configs;
+use crate::configs::search::ConfigSearch;
+use crate::endpoint::{ConfigPage, console_path};
 
-pub(in crate::admin) use editor::save;
+pub(crate) use editor::save;
 
 /// The title of all these pages.
 pub(super) const TITLE: &str = "Configuration";
@@ -31,7 +31,7 @@ pub(super) async fn page(context: &PageContext<'_>, page: ConfigPage) -> Result<
 }
 
 /// `POST /console/config/delete?namespace=&group=&dataId=`.
-pub(in crate::admin) async fn delete(context: &PageContext<'_>) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn delete(context: &PageContext<'_>) -> Result<HttpResponse, ApiError> {
     let key = configs::key_in(context.params)?;
     configs::remove(context.node, context.configs, &key).await?;
     Ok(redirect(&link(console_path::CONFIGS, &[("done", "true")])))

@@ -4,22 +4,22 @@
 use std::net::SocketAddr;
 
 use maud::{Markup, html};
+use rollcall_base::http::params;
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::RegistrationSide;
 use rollcall_core::query::ConnectionRow;
 
 use super::{PageContext, figures, link, parts};
-use crate::admin::endpoint::ConsoleAction;
-use crate::admin::peer_query::{ConnectionFilter, Survey, TextMatch};
-use crate::admin::survey::connections::local_connections;
-use crate::admin::survey::{FirstRows, survey_cluster};
-use crate::http::params;
-use crate::http::reply::ApiError;
+use crate::endpoint::ConsoleAction;
+use crate::peer_query::{ConnectionFilter, Survey, TextMatch};
+use crate::survey::connections::local_connections;
+use crate::survey::{FirstRows, survey_cluster};
 
 /// The client protocols and their display names.
 const PROTOCOLS: [(&str, &str); 3] = [("bolt1", "Bolt 1"), ("bolt2", "Bolt 2"), ("nacos", "Nacos")];
 
 /// `/console/connections?address=&app=&zone=&protocol=&after=`.
-pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let after = context
         .value("after")
         .map(|text| params::connection("after", text));

@@ -1,7 +1,7 @@
 //! Formats numbers, sizes and durations for display.
 
 /// An integer with thousands separators.
-pub(crate) fn count(number: u64) -> String {
+pub fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
     for (index, digit) in digits.char_indices() {
@@ -14,7 +14,7 @@ pub(crate) fn count(number: u64) -> String {
 }
 
 /// A rate per second.
-pub(crate) fn rate(number: f64) -> String {
+pub fn rate(number: f64) -> String {
     match number {
         0.0 => "0".to_owned(),
         few if few < 10.0 => format!("{few:.1}"),
@@ -23,7 +23,7 @@ pub(crate) fn rate(number: f64) -> String {
 }
 
 /// A size in the largest unit in which it is at least 1.
-pub(crate) fn bytes(number: u64) -> String {
+pub fn bytes(number: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let (mut left, mut unit) = (number as f64, 0);
     while left >= 1024.0 && unit + 1 < UNITS.len() {
@@ -37,7 +37,7 @@ pub(crate) fn bytes(number: u64) -> String {
 }
 
 /// A duration, rounded down to its largest unit.
-pub(crate) fn span(ms: u64) -> String {
+pub fn span(ms: u64) -> String {
     const UNITS: [(u64, &str); 4] = [(86_400, "d"), (3_600, "h"), (60, "min"), (1, "s")];
     let seconds = ms / 1000;
     let unit = UNITS.iter().find(|(length, _)| seconds >= *length);
@@ -47,7 +47,7 @@ pub(crate) fn span(ms: u64) -> String {
 }
 
 /// The time since `then_ms`, which may be in the future if it comes from another node's clock.
-pub(crate) fn ago(now_ms: u64, then_ms: u64) -> String {
+pub fn ago(now_ms: u64, then_ms: u64) -> String {
     match now_ms.saturating_sub(then_ms) {
         0..1000 => "just now".to_owned(),
         ms => format!("{} ago", span(ms)),
@@ -55,7 +55,7 @@ pub(crate) fn ago(now_ms: u64, then_ms: u64) -> String {
 }
 
 /// A latency, rounded down to its largest unit.
-pub(crate) fn latency(nanos: u64) -> String {
+pub fn latency(nanos: u64) -> String {
     match nanos {
         0..1_000_000 => format!("{} µs", nanos / 1_000),
         1_000_000..1_000_000_000 => format!("{} ms", nanos / 1_000_000),

@@ -14,29 +14,29 @@ use rollcall_core::stats::Stats;
 use rollcall_io::executor::rt;
 
 use super::figures;
-use crate::admin::faults;
-use crate::admin::gather::stats;
-use crate::admin::node::{AdminNode, ClusterFacts, NodePhase, label};
+use crate::faults;
+use crate::gather::stats;
+use crate::node::{AdminNode, ClusterFacts, NodePhase, label};
 
 /// The recent history. Each queue is bounded and drops its oldest entry first.
 #[derive(Default)]
 pub(crate) struct RecentHistory {
-    pub(in crate::admin) samples: VecDeque<LoadSample>,
-    pub(in crate::admin) events: VecDeque<ClusterEvent>,
+    pub(crate) samples: VecDeque<LoadSample>,
+    pub(crate) events: VecDeque<ClusterEvent>,
     last: Option<ObservedState>,
 }
 
 /// Counters at one moment.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::admin) struct LoadSample {
-    pub(in crate::admin) at: Instant,
-    pub(in crate::admin) published: u64,
-    pub(in crate::admin) pushed: u64,
-    pub(in crate::admin) connections: u64,
+pub(crate) struct LoadSample {
+    pub(crate) at: Instant,
+    pub(crate) published: u64,
+    pub(crate) pushed: u64,
+    pub(crate) connections: u64,
 }
 
 impl LoadSample {
-    pub(in crate::admin) fn new(at: Instant, stats: &Stats) -> Self {
+    pub(crate) fn new(at: Instant, stats: &Stats) -> Self {
         Self {
             at,
             published: stats.requests_publish + stats.requests_unpublish,
@@ -48,9 +48,9 @@ impl LoadSample {
 
 /// A change in the cluster, as this node observed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::admin) struct ClusterEvent {
-    pub(in crate::admin) at_ms: u64,
-    pub(in crate::admin) description: String,
+pub(crate) struct ClusterEvent {
+    pub(crate) at_ms: u64,
+    pub(crate) description: String,
 }
 
 impl RecentHistory {
@@ -95,7 +95,7 @@ pub(crate) async fn record_history(history: Rc<RefCell<RecentHistory>>, node: Rc
 }
 
 /// Sums the counters of all cores.
-pub(in crate::admin) fn sum(cores: &[Stats]) -> Stats {
+pub(crate) fn sum(cores: &[Stats]) -> Stats {
     let mut total = Stats::default();
     cores.iter().for_each(|stats| total.add(stats));
     total

@@ -1,6 +1,7 @@
 //! The instances of a service as consumers see them, and the pages that change their overrides.
 
 use maud::{Markup, html};
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_core::meta::MetaState;
 use rollcall_core::meta::overrides::EffectiveInstance;
@@ -8,10 +9,9 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 
 use super::{PageContext, figures, link, parts};
-use crate::admin::api::instances as api;
-use crate::admin::endpoint::console_path::{INSTANCE, LIFT, OFFLINE};
-use crate::admin::overrides::instances_of;
-use crate::http::reply::ApiError;
+use crate::api::instances as api;
+use crate::endpoint::console_path::{INSTANCE, LIFT, OFFLINE};
+use crate::overrides::instances_of;
 
 /// The number of metadata entries in a row of the table.
 const METADATA_ENTRIES_MAX: usize = 8;

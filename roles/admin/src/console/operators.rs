@@ -12,14 +12,14 @@ use rollcall_core::model::names::DataInfoId;
 
 use super::parts::pane;
 use super::{PageContext, figures, instances, link, parts};
-use crate::admin::auth::audit::recent_changes;
-use crate::admin::endpoint::ConsoleAction;
+use crate::auth::audit::recent_changes;
+use crate::endpoint::ConsoleAction;
 
 /// The number of characters shown of a stored value.
 const VALUE_CHARS_MAX: usize = 2_000;
 
 /// `/console/operators`.
-pub(in crate::admin) fn page(context: &PageContext<'_>) -> Markup {
+pub(crate) fn page(context: &PageContext<'_>) -> Markup {
     let meta_state = context.node.meta();
     let affected = context
         .value("met")

@@ -11,16 +11,16 @@ use rollcall_core::stats::{Histogram, Stats};
 use super::cluster;
 use super::history::{LoadSample, sum};
 use super::{PageContext, figures, parts, plot};
-use crate::admin::faults::{self, HealthInputs};
-use crate::admin::gather::{member_counts, stats};
-use crate::admin::node::{ClusterFacts, NodeFacts, NodePhase};
+use crate::faults::{self, HealthInputs};
+use crate::gather::{member_counts, stats};
+use crate::node::{ClusterFacts, NodeFacts, NodePhase};
 
 /// Selects the latency histogram of one stage.
 pub(crate) type StageHistogram = fn(&Stats) -> &Histogram;
 
 /// The stages from a change to its acknowledged push, each timed from the previous one, and their
 /// total.
-pub(crate) const STAGES: [(&str, StageHistogram); 5] = [
+pub const STAGES: [(&str, StageHistogram); 5] = [
     ("notification", |stats| &stats.push_change_to_notice),
     ("encoding", |stats| &stats.push_notice_to_body),
     ("sending", |stats| &stats.push_body_to_socket),
@@ -29,7 +29,7 @@ pub(crate) const STAGES: [(&str, StageHistogram); 5] = [
 ];
 
 /// `/console`.
-pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Markup {
+pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
     let facts = context.node.facts();
     let cluster = context.node.cluster();
     let (counts, silent) = match &cluster {

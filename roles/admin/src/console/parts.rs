@@ -6,12 +6,12 @@ use rollcall_core::model::names::{DataInfoId, Name};
 use super::{PageContext, figures, link};
 
 /// Content that the script refreshes every `every_seconds` while the page is visible.
-pub(in crate::admin) fn live(every_seconds: u32, content: Markup) -> Markup {
+pub(crate) fn live(every_seconds: u32, content: Markup) -> Markup {
     html! { div #live data-every=(every_seconds) { (content) } }
 }
 
 /// A section with its title, and possibly a count, at the side.
-pub(in crate::admin) fn pane(title: &str, count: Option<usize>, content: &Markup) -> Markup {
+pub(crate) fn pane(title: &str, count: Option<usize>, content: &Markup) -> Markup {
     html! { section.pane {
         h2 { (title) @if let Some(count) = count { " " span.soft { (figures::count(count as u64)) } } }
         div { (content) }
@@ -19,12 +19,12 @@ pub(in crate::admin) fn pane(title: &str, count: Option<usize>, content: &Markup
 }
 
 /// The URL of a service's page.
-pub(in crate::admin) fn service_link(id: &DataInfoId) -> String {
+pub(crate) fn service_link(id: &DataInfoId) -> String {
     link("/console/service", &[("id", &id.to_string())])
 }
 
 /// A service name with its last segment emphasized, and line breaks allowed after each dot.
-pub(in crate::admin) fn name(data_id: &str) -> Markup {
+pub(crate) fn name(data_id: &str) -> Markup {
     let package = data_id.split(':').next().unwrap_or_default();
     let (package, own) = data_id.split_at(package.rfind('.').map_or(0, |dot| dot + 1));
     html! {
@@ -34,7 +34,7 @@ pub(in crate::admin) fn name(data_id: &str) -> Markup {
 }
 
 /// Badges for the group and tenant, unless they are the defaults.
-pub(in crate::admin) fn scope_badges(id: &DataInfoId) -> Markup {
+pub(crate) fn scope_badges(id: &DataInfoId) -> Markup {
     let usual = DataInfoId::new("", "", "");
     html! { span.belongs {
         @if id.group() != usual.group() { " " span.badge title="group" { (id.group()) } }
@@ -43,7 +43,7 @@ pub(in crate::admin) fn scope_badges(id: &DataInfoId) -> Markup {
 }
 
 /// A notice naming the nodes that did not respond, so that incomplete results are recognizable.
-pub(in crate::admin) fn unresponsive_notice(nodes: &[Name]) -> Markup {
+pub(crate) fn unresponsive_notice(nodes: &[Name]) -> Markup {
     html! { @if !nodes.is_empty() {
         p.notice { "Incomplete results: " (match nodes {
             [one] if one.is_empty() => "this node did not respond in time.".to_owned(),
@@ -53,11 +53,7 @@ pub(in crate::admin) fn unresponsive_notice(nodes: &[Name]) -> Markup {
 }
 
 /// Links to the first and the next page.
-pub(in crate::admin) fn pagination(
-    is_later_page: bool,
-    first: String,
-    next: Option<String>,
-) -> Markup {
+pub(crate) fn pagination(is_later_page: bool, first: String, next: Option<String>) -> Markup {
     html! { @if is_later_page || next.is_some() { nav.pages aria-label="Pagination" {
         @if is_later_page { a href=(first) { "First page" } }
         @if let Some(next) = next { a rel="next" href=(next) { "Next page" } }
@@ -65,7 +61,7 @@ pub(in crate::admin) fn pagination(
 }
 
 /// Explains to a read-only user how to get permission for changes.
-pub(in crate::admin) fn read_only_notice(context: &PageContext<'_>) -> Markup {
+pub(crate) fn read_only_notice(context: &PageContext<'_>) -> Markup {
     let user = &context.user;
     html! { p.soft {
         @if user.is_signed_in { "Your access key is read-only." }
@@ -78,7 +74,7 @@ pub(in crate::admin) fn read_only_notice(context: &PageContext<'_>) -> Markup {
 }
 
 /// The confirmation shown after a change.
-pub(in crate::admin) fn done_notice(affected: u64) -> Markup {
+pub(crate) fn done_notice(affected: u64) -> Markup {
     html! { p.notice.well role="status" {
         "Done." @if affected > 0 { " " (figures::count(affected)) @if affected == 1 { " client affected." } @else { " clients affected." } }
     } }

@@ -16,7 +16,7 @@ const FULL_WIDTH_VALUES: usize = 13;
 const RATE_WINDOW: Duration = Duration::from_secs(4);
 
 /// Charts of the node's load over the last minutes, with the current values.
-pub(in crate::admin) fn recent_load(history: &RecentHistory, now: Option<&LoadSample>) -> Markup {
+pub(crate) fn recent_load(history: &RecentHistory, now: Option<&LoadSample>) -> Markup {
     let samples: Vec<LoadSample> = history.samples.iter().copied().collect();
     let pairs = samples.iter().zip(samples.iter().skip(1));
     let rates = |counter: fn(&LoadSample) -> u64| {
@@ -74,7 +74,7 @@ fn line(name: &str, unit: &str, values: &[f64], now: Option<String>) -> Markup {
 
 /// A bar up to the 99th percentile with a mark at the median. The scale is logarithmic, because
 /// stages differ by orders of magnitude.
-pub(in crate::admin) fn bar(half: Option<u64>, most: Option<u64>, longest: u64) -> Markup {
+pub(crate) fn bar(half: Option<u64>, most: Option<u64>, longest: u64) -> Markup {
     let shortest = 500_f64.ln();
     let position =
         |nanos: u64| ((nanos as f64).ln() - shortest) / ((longest as f64).ln() - shortest) * 100.0;
@@ -87,7 +87,7 @@ pub(in crate::admin) fn bar(half: Option<u64>, most: Option<u64>, longest: u64) 
 }
 
 /// A bar that shows `part` as a fraction of `whole`.
-pub(in crate::admin) fn share(part: usize, whole: usize) -> Markup {
+pub(crate) fn share(part: usize, whole: usize) -> Markup {
     let part = part as f64 / whole.max(1) as f64 * 100.0;
     html! { svg.share viewBox="0 0 100 2" preserveAspectRatio="none" role="img" aria-label={ (format!("{part:.0}")) " % balanced and in sync" } {
         rect.most x="0" y="0" height="2" width="100" {}

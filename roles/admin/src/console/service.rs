@@ -1,19 +1,19 @@
 //! The page of one service, with its instances, history, publishers and subscribers.
 
 use maud::{Markup, html};
+use rollcall_base::http::params::data_info_id;
+use rollcall_base::http::reply::ApiError;
+use rollcall_base::http::time::utc;
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 
 use super::{PageContext, figures, instances, link, parts, services, timeline};
-use crate::admin::peer_query::Survey;
-use crate::admin::survey::service::{Registrant, ServiceDetail, local_service};
-use crate::admin::survey::survey_cluster;
-use crate::http::params::data_info_id;
-use crate::http::reply::ApiError;
-use crate::http::time::utc;
+use crate::peer_query::Survey;
+use crate::survey::service::{Registrant, ServiceDetail, local_service};
+use crate::survey::survey_cluster;
 
 /// `/console/service?id=`.
-pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let id = data_info_id("id", context.value("id").ok_or(ApiError::missing("id"))?)?;
     let survey = Survey::Service(id.clone());
     let results = survey_cluster(context.node, survey, local_service(context.node, &id)).await;

@@ -4,20 +4,18 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::limits;
 use rollcall_core::model::version::DatumVersion;
 
 use super::{PageContext, figures, link, parts};
-use crate::admin::survey::listing::{
-    FoundService, ServiceListing, ServiceOrder, ServiceSearch, Totals,
-};
-use crate::admin::survey::services::{HealthCounts, cluster_health};
-use crate::http::reply::ApiError;
+use crate::survey::listing::{FoundService, ServiceListing, ServiceOrder, ServiceSearch, Totals};
+use crate::survey::services::{HealthCounts, cluster_health};
 
 const PATH: &str = "/console/services";
 
 /// `/console/services?named=&instanceId=&group=&address=&sort=&reverse=&offset=`.
-pub(in crate::admin) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let search = ServiceSearch::from_params(context.params)?;
     let offset = context.value("offset").map_or(Ok(0), str::parse::<usize>);
     let offset = offset.map_err(|_| ApiError::Parameter {
@@ -147,7 +145,7 @@ fn row(context: &PageContext<'_>, service: &FoundService, health: Option<HealthC
 }
 
 /// How long ago a version was issued.
-pub(in crate::admin) fn changed(context: &PageContext<'_>, version: i64) -> Markup {
+pub(crate) fn changed(context: &PageContext<'_>, version: i64) -> Markup {
     let number = DatumVersion::new(u64::try_from(version).unwrap_or_default());
     html! { @match number.issued_ms() {
         Some(given_ms) => span title={ "version " (version) } { (figures::ago(context.now_ms, given_ms)) },

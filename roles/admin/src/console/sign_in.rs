@@ -2,12 +2,12 @@
 //! secret.
 
 use maud::{Markup, html};
+use rollcall_base::config::redaction::redact_url;
 
 use super::PageContext;
-use crate::config::redaction::redact_url;
 
 /// `/console/sign-in`. `why` is the error of the previous attempt.
-pub(in crate::admin) fn page(context: &PageContext<'_>, why: Option<&str>) -> Markup {
+pub(crate) fn page(context: &PageContext<'_>, why: Option<&str>) -> Markup {
     html! { section.ask {
         h1 { "Sign in" }
         @if let Some(why) = why { p.notice role="alert" { (why) } }

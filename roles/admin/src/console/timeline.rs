@@ -1,14 +1,14 @@
 //! The history of changes as a timeline: on its own page, and on the page of a service.
 
 use maud::{Markup, html};
+use rollcall_base::http::history::parse_filter;
+use rollcall_base::http::reply::ApiError;
+use rollcall_base::http::time::utc;
 use rollcall_core::history::{Change, HistoryEntry, HistoryFilter};
 use rollcall_core::model::names::DataInfoId;
 
 use super::{PageContext, figures, link, parts};
-use crate::admin::history::{self, node_name};
-use crate::http::history::parse_filter;
-use crate::http::reply::ApiError;
-use crate::http::time::utc;
+use crate::history::{self, node_name};
 
 pub(super) const PATH: &str = "/console/history";
 /// The rows of the history page.

@@ -5,19 +5,19 @@ use rollcall_core::meta::membership::UnhealthyNode;
 use rollcall_core::model::names::{Name, NodeId};
 
 use super::own_reasons;
-use crate::admin::node::{ClusterFacts, NodeFacts, NodePhase};
+use crate::node::{ClusterFacts, NodeFacts, NodePhase};
 
 /// A row of the node tables.
-pub(in crate::admin) struct NodeLine<'a> {
-    pub(in crate::admin) node: &'a NodeRecord,
+pub(crate) struct NodeLine<'a> {
+    pub(crate) node: &'a NodeRecord,
     /// `up`, `degraded`, `unready`, `unresponsive`, `stopping`, `stopped` or `down`.
-    pub(in crate::admin) state: &'static str,
+    pub(crate) state: &'static str,
     /// When a former member left, in Unix milliseconds. `None` for a member.
-    pub(in crate::admin) absent_since_ms: Option<u64>,
+    pub(crate) absent_since_ms: Option<u64>,
 }
 
 /// The members in id order, then the absent nodes. `silent` are the members that did not respond.
-pub(in crate::admin) fn node_lines<'a>(
+pub(crate) fn node_lines<'a>(
     facts: &NodeFacts,
     cluster: &'a ClusterFacts,
     silent: &[NodeId],
@@ -51,10 +51,7 @@ pub(in crate::admin) fn node_lines<'a>(
 
 /// All unhealthy nodes, this one first. The leader's entry for this node is ignored, because it may
 /// be outdated.
-pub(in crate::admin) fn unhealthy_nodes(
-    facts: &NodeFacts,
-    cluster: &ClusterFacts,
-) -> Vec<UnhealthyNode> {
+pub(crate) fn unhealthy_nodes(facts: &NodeFacts, cluster: &ClusterFacts) -> Vec<UnhealthyNode> {
     // A former member that still reports to the leader is not down.
     let is_reported = |id: NodeId| cluster.unhealthy.iter().any(|it| it.id == id);
     let failed = cluster.absent.iter();
@@ -90,7 +87,7 @@ fn own_entry(facts: &NodeFacts, cluster: &ClusterFacts) -> Option<UnhealthyNode>
 }
 
 /// The state of an unhealthy node as one word: `down`, `unready` or `degraded`.
-pub(in crate::admin) fn state(node: &UnhealthyNode) -> &'static str {
+pub(crate) fn state(node: &UnhealthyNode) -> &'static str {
     match (node.is_down, node.is_ready) {
         (true, _) => "down",
         (false, false) => "unready",
@@ -99,7 +96,7 @@ pub(in crate::admin) fn state(node: &UnhealthyNode) -> &'static str {
 }
 
 /// The fault of a voter that is down.
-pub(in crate::admin) fn voter_down(label: &str, id: NodeId) -> String {
+pub(crate) fn voter_down(label: &str, id: NodeId) -> String {
     format!(
         "meta node {label} is down: start it, or remove it with `rollcall meta remove {:016x}`",
         id.0
@@ -107,7 +104,7 @@ pub(in crate::admin) fn voter_down(label: &str, id: NodeId) -> String {
 }
 
 /// The name and address of a meta node that has left the member list, as far as they are known.
-pub(in crate::admin) fn voter_label(cluster: &ClusterFacts, id: NodeId) -> String {
+pub(crate) fn voter_label(cluster: &ClusterFacts, id: NodeId) -> String {
     let absent = cluster.absent.iter().find(|it| it.node.id == id);
     match (absent, cluster.unhealthy.iter().find(|it| it.id == id)) {
         (Some(absent), _) => absent.node.label(),
@@ -117,7 +114,7 @@ pub(in crate::admin) fn voter_label(cluster: &ClusterFacts, id: NodeId) -> Strin
 }
 
 /// The address that Raft has for a meta node.
-pub(in crate::admin) fn voter_address(cluster: &ClusterFacts, id: NodeId) -> String {
+pub(crate) fn voter_address(cluster: &ClusterFacts, id: NodeId) -> String {
     let health = cluster.health.as_ref();
     let address = health.and_then(|health| health.voter_addresses.get(&id));
     address.map_or_else(|| format!("{:016x}", id.0), String::clone)

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use rollcall_base::config::redaction::redact;
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::history::{Cause, Change, HistoryEntry, Note, OperatorCommand};
 use rollcall_core::limits;
 use rollcall_core::meta::overrides::OverrideChange;
@@ -11,13 +13,11 @@ use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
 
-use crate::admin::endpoint::{AdminChange, ClientAction, Endpoint, PersistentChange};
-use crate::admin::gather::find_datum;
-use crate::admin::node::AdminNode;
-use crate::admin::peer_query::{AdminPeerQuery, HistoryQuery};
-use crate::admin::routes::Route;
-use crate::config::redaction::redact;
-use crate::http::reply::ApiError;
+use crate::endpoint::{AdminChange, ClientAction, Endpoint, PersistentChange};
+use crate::gather::find_datum;
+use crate::node::AdminNode;
+use crate::peer_query::{AdminPeerQuery, HistoryQuery};
+use crate::routes::Route;
 
 /// How often the owner is asked whether it has renewed a list.
 const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -43,7 +43,7 @@ fn removal_cause(endpoint: Endpoint) -> Option<Cause> {
 }
 
 /// Runs the handler of a route. If it can remove publishers, records who has called it.
-pub(in crate::admin) async fn attributed(
+pub(crate) async fn attributed(
     node: &dyn AdminNode,
     route: &Route,
     caller: &str,
@@ -85,11 +85,11 @@ fn record(node: &dyn AdminNode, note: Note) {
 }
 
 /// A change of an override that is about to be committed.
-pub(in crate::admin) struct OverrideNote(HistoryEntry);
+pub(crate) struct OverrideNote(HistoryEntry);
 
 impl OverrideNote {
     /// Notes the version that the list has before the change. Returns `None` if the history is off.
-    pub(in crate::admin) async fn begin(
+    pub(crate) async fn begin(
         node: &dyn AdminNode,
         service: &DataInfoId,
         address: &InstanceAddress,
@@ -121,20 +121,20 @@ impl OverrideNote {
     }
 
     /// Sets who makes the change.
-    pub(in crate::admin) fn made_by(mut self, cause: Cause, by: &str) -> Self {
+    pub(crate) fn made_by(mut self, cause: Cause, by: &str) -> Self {
         (self.0.cause, self.0.by) = (cause, Some(by.to_owned()));
         self
     }
 
     /// Sets why the override ends by itself.
-    pub(in crate::admin) fn ending(mut self, reason: String) -> Self {
+    pub(crate) fn ending(mut self, reason: String) -> Self {
         self.0.detail = Some(reason);
         self
     }
 
     /// Records the committed change of an instance of `app`, with the version that carries it. The
     /// owner renews the list when it applies the change, which takes a moment.
-    pub(in crate::admin) async fn finish(mut self, node: &dyn AdminNode, app: String) {
+    pub(crate) async fn finish(mut self, node: &dyn AdminNode, app: String) {
         self.0.app = app;
         if let Some(before) = self.0.version.take() {
             let renewed = async {

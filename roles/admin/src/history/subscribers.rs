@@ -2,6 +2,10 @@
 
 use std::net::SocketAddr;
 
+use rollcall_base::http::history::parse_filter;
+use rollcall_base::http::params::{Params, canonical};
+use rollcall_base::http::reply::{self, ApiError};
+use rollcall_base::http::time::utc;
 use rollcall_core::history::HistoryFilter;
 use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::query::{Query, Selection, SubscriberRow};
@@ -10,13 +14,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{ask_all, notes};
-use crate::admin::gather::{deadline, for_each};
-use crate::admin::node::AdminNode;
-use crate::admin::peer_query::HistoryQuery;
-use crate::http::history::parse_filter;
-use crate::http::params::{Params, canonical};
-use crate::http::reply::{self, ApiError};
-use crate::http::time::utc;
+use crate::gather::{deadline, for_each};
+use crate::node::AdminNode;
+use crate::peer_query::HistoryQuery;
 
 /// One node's part of the answer.
 #[derive(Default, Serialize, Deserialize)]
@@ -37,10 +37,7 @@ struct Subscriber {
 }
 
 /// `GET /api/subscribers?service=&group=&instanceId=&address=&app=&limit=`.
-pub(in crate::admin) async fn list(
-    node: &dyn AdminNode,
-    params: &Params,
-) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn list(node: &dyn AdminNode, params: &Params) -> Result<HttpResponse, ApiError> {
     let filter = parse_filter(params, node.wall_ms())?;
     let query = HistoryQuery::Subscribers(filter.clone());
     let results = ask_all(

@@ -1,10 +1,10 @@
 //! The cluster, slot and Raft metrics of a cluster member.
 
 use rollcall_core::model::names::NodeId;
+use rollcall_meta::raft::{LatencyTotals, RaftStatus};
 
 use super::{Exposition, seconds};
-use crate::admin::{ClusterFacts, NodeFacts, SlotFacts, faults};
-use crate::meta::raft::{LatencyTotals, RaftStatus};
+use crate::{ClusterFacts, NodeFacts, SlotFacts, faults};
 
 /// Appends the cluster metrics.
 pub(super) fn write(text: &mut Exposition, facts: &NodeFacts, cluster: &ClusterFacts) {

@@ -1,7 +1,7 @@
 //! The metrics of the configuration entries.
 
 use super::Exposition;
-use crate::admin::ConfigFacts;
+use crate::ConfigFacts;
 
 pub(super) fn write(text: &mut Exposition, facts: ConfigFacts) {
     text.family(

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{env, fs};
 
+use rollcall_base::runtime::node_guard::NodeGuard;
 use rollcall_core::stats::Stats;
 use rollcall_io::links::LinkTable;
+use rollcall_meta::raft::RaftStatus;
 
 use super::{Exposition, exposition, links, tests};
-use crate::admin::{ClusterFacts, NodeFacts, Role, SlotFacts, fake};
-use crate::meta::raft::RaftStatus;
-use crate::runtime::node_guard::NodeGuard;
+use crate::{ClusterFacts, NodeFacts, Role, SlotFacts, fake};
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -145,7 +145,7 @@ fn page() -> String {
 
 #[test]
 fn the_metrics_page_is_current() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
     let page = page();
     if env::var_os("ROLLCALL_UPDATE_DOCS").is_some_and(|value| value == "1") {
         fs::write(&path, &page).expect("a writable page");

@@ -11,13 +11,13 @@ use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
 use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::query::{ListedPublishers, Query, QueryResult};
+use rollcall_meta::database::{decode, encode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::admin::gather::cores;
-use crate::admin::node::AdminNode;
-use crate::admin::peer_query::{AdminPeerQuery, OverrideQuery};
-use crate::meta::database::{decode, encode};
+use crate::gather::cores;
+use crate::node::AdminNode;
+use crate::peer_query::{AdminPeerQuery, OverrideQuery};
 
 /// What the owner of a service knows about one address.
 #[derive(Serialize, Deserialize)]
@@ -65,7 +65,7 @@ pub(super) async fn publishers(
 }
 
 /// Whether the list of a service can grow by `bytes`. It can unless its owner says otherwise.
-pub(crate) async fn has_room(node: &dyn AdminNode, service: &DataInfoId, bytes: usize) -> bool {
+pub async fn has_room(node: &dyn AdminNode, service: &DataInfoId, bytes: usize) -> bool {
     let Some(owner) = remote_owner(node, service) else {
         return has_local_room(node, service, bytes).await;
     };
@@ -79,7 +79,7 @@ async fn has_local_room(node: &dyn AdminNode, service: &DataInfoId, bytes: usize
 }
 
 /// Answers another node's query.
-pub(in crate::admin) async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Vec<u8> {
+pub(crate) async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Vec<u8> {
     match query {
         OverrideQuery::Occupancy(service, address, metadata_bytes) => {
             encode(&local_occupancy(node, &service, &address, metadata_bytes).await)

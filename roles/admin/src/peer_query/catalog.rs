@@ -23,24 +23,24 @@ pub enum CatalogPeerQuery {
 /// Selects a page of the services that have publishers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PageRequest {
-    pub(in crate::admin) filter: ScanFilter,
+    pub(crate) filter: ScanFilter,
     /// Whether the page has the publishers, or only the names.
-    pub(in crate::admin) has_publishers: bool,
+    pub(crate) has_publishers: bool,
     /// The slots to read; `None` on a standalone node.
-    pub(in crate::admin) slots: Option<BTreeSet<Slot>>,
+    pub(crate) slots: Option<BTreeSet<Slot>>,
     /// The core and the position at which the page starts.
-    pub(in crate::admin) start: (u16, PageCursor),
+    pub(crate) start: (u16, PageCursor),
 }
 
 /// Selects services. `None` matches everything.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::admin) struct ScanFilter {
-    pub(in crate::admin) instance_id: Option<String>,
-    pub(in crate::admin) data_id: Option<String>,
+pub(crate) struct ScanFilter {
+    pub(crate) instance_id: Option<String>,
+    pub(crate) data_id: Option<String>,
 }
 
 impl ScanFilter {
-    pub(in crate::admin) fn matches(&self, id: &DataInfoId) -> bool {
+    pub(crate) fn matches(&self, id: &DataInfoId) -> bool {
         let is = |wanted: &Option<String>, name| wanted.as_deref().is_none_or(|it| it == name);
         is(&self.instance_id, id.instance_id()) && is(&self.data_id, id.data_id())
     }

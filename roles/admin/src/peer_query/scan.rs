@@ -6,14 +6,14 @@ use serde::{Deserialize, Serialize};
 /// Asks a node for the next matching rows of one of its tables.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ScanRequest {
-    pub(in crate::admin) table: ScanTable,
-    pub(in crate::admin) filter: RowFilter,
-    pub(in crate::admin) from: ScanPosition,
+    pub(crate) table: ScanTable,
+    pub(crate) filter: RowFilter,
+    pub(crate) from: ScanPosition,
 }
 
 /// A table that every core has a part of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::admin) enum ScanTable {
+pub(crate) enum ScanTable {
     /// The services that the node stores.
     Datums,
     /// The number of the node's subscribers of each service.
@@ -29,16 +29,16 @@ pub(in crate::admin) enum ScanTable {
 
 /// Selects rows. An empty field matches everything.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::admin) struct RowFilter {
+pub(crate) struct RowFilter {
     /// A case-insensitive substring of the service name.
-    pub(in crate::admin) named: String,
+    pub(crate) named: String,
     /// The address of a client, or one that it has published.
-    pub(in crate::admin) address: String,
+    pub(crate) address: String,
 }
 
 /// Where a page starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::admin) struct ScanPosition {
-    pub(in crate::admin) core: u16,
-    pub(in crate::admin) after: PageCursor,
+pub(crate) struct ScanPosition {
+    pub(crate) core: u16,
+    pub(crate) after: PageCursor,
 }

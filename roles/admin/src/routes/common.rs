@@ -1,13 +1,13 @@
 //! The routes that all three admin ports serve.
 
 use hyper::Method;
+use rollcall_base::http::reply::Produces;
 use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::Switch;
 
 use super::{Route, change, get, vital};
-use crate::admin::Role;
-use crate::admin::endpoint::{AdminChange, ConfigAction, Endpoint, OverrideAction};
-use crate::http::reply::Produces;
+use crate::Role;
+use crate::endpoint::{AdminChange, ConfigAction, Endpoint, OverrideAction};
 
 const fn post(path: &'static str, what: AdminChange) -> Route {
     change(Method::POST, path, what)

@@ -2,15 +2,15 @@
 //! API.
 
 use hyper::Method;
+use rollcall_base::http::reply::Produces;
 use rollcall_core::meta::Switch;
 use rollcall_io::http::Urgency;
 
 use super::{Route, change, get, vital};
-use crate::admin::endpoint::{
+use crate::endpoint::{
     AdminChange, ConfigAction, ConfigPage, ConsoleAction, ConsoleAsset, ConsolePage, Endpoint,
     OverrideAction, PersistentChange, console_path,
 };
-use crate::http::reply::Produces;
 
 const fn page(path: &'static str, page: ConsolePage) -> Route {
     get(path, Produces::Anything, Endpoint::Console(page))

@@ -2,10 +2,10 @@
 //! ports.
 
 use hyper::Method;
+use rollcall_base::http::reply::Produces;
 
 use super::{Route, change, get, vital};
-use crate::admin::endpoint::{AdminChange, Endpoint, Listing};
-use crate::http::reply::Produces;
+use crate::endpoint::{AdminChange, Endpoint, Listing};
 
 const fn search(path: &'static str, listing: Listing) -> Route {
     get(path, Produces::Json, Endpoint::Search(listing))

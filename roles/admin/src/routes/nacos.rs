@@ -1,12 +1,12 @@
 //! The admin routes of Nacos versions 2 and 3.
 
 use hyper::Method;
+use rollcall_base::http::reply::Produces;
 use rollcall_io::http::Urgency;
 
 use super::{Route, get};
-use crate::admin::endpoint::Endpoint::Session;
-use crate::admin::endpoint::{AdminChange, Endpoint, NacosMove, NacosView, SessionEndpoint};
-use crate::http::reply::Produces;
+use crate::endpoint::Endpoint::Session;
+use crate::endpoint::{AdminChange, Endpoint, NacosMove, NacosView, SessionEndpoint};
 
 pub(super) static ROUTES: &[Route] = &[
     view("/nacos/v2/core/loader/current", NacosView::Current),

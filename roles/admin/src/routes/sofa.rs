@@ -1,15 +1,15 @@
 //! The routes of SOFARegistry's session, data and meta servers.
 
 use hyper::Method;
+use rollcall_base::http::reply::Produces;
 use rollcall_core::meta::Switch;
 
 use super::{Route, change, get, post_query, vital};
-use crate::admin::endpoint::Endpoint::{Data, Discovery, Meta, Session};
-use crate::admin::endpoint::{
+use crate::endpoint::Endpoint::{Data, Discovery, Meta, Session};
+use crate::endpoint::{
     AdminChange, ClientAction, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint,
     PersistentChange, SessionEndpoint,
 };
-use crate::http::reply::Produces;
 
 pub(super) static SESSION: &[Route] = &[
     vital(

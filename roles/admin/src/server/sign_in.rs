@@ -2,17 +2,17 @@
 
 use hyper::Method;
 use hyper::header::SET_COOKIE;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_io::http::{HttpResponse, RequestHead};
 
 use super::AdminServer;
-use crate::admin::api::ApiCall;
-use crate::admin::auth::access;
-use crate::admin::auth::tickets::{Tickets, is_read_or_same_origin, with_bearer};
-use crate::admin::console::{self, ConsoleUser, PageContext};
-use crate::admin::{Role, routes};
-use crate::http::params::Params;
-use crate::http::reply::ApiError;
+use crate::api::ApiCall;
+use crate::auth::access;
+use crate::auth::tickets::{Tickets, is_read_or_same_origin, with_bearer};
+use crate::console::{self, ConsoleUser, PageContext};
+use crate::{Role, routes};
 
 const INVALID_SECRET: &str = "invalid token or access key";
 

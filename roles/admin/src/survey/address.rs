@@ -2,13 +2,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_base::http::params::canonical;
 use rollcall_core::protocol::instance_text::InstanceAddress;
-
-use crate::http::params::canonical;
 
 /// A parsed search text. All spellings of an IP address or a host name are equal.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::admin) struct AddressSearch {
+pub(crate) struct AddressSearch {
     text: String,
     pattern: Pattern,
 }
@@ -25,7 +24,7 @@ enum Pattern {
 
 impl AddressSearch {
     /// Parses a host, `HOST:PORT`, a prefix that ends with a dot, or a whole published value.
-    pub(in crate::admin) fn new(text: &str) -> Self {
+    pub(crate) fn new(text: &str) -> Self {
         let text = text.trim();
         let is_ip = without_brackets(text).parse::<IpAddr>().is_ok();
         let pattern = match InstanceAddress::of_text(text) {
@@ -40,12 +39,12 @@ impl AddressSearch {
     }
 
     /// Whether a client connects from the address.
-    pub(in crate::admin) fn matches_client(&self, client: SocketAddr) -> bool {
+    pub(crate) fn matches_client(&self, client: SocketAddr) -> bool {
         self.matches_value(&canonical(client).to_string())
     }
 
     /// Whether a published value names the address. A value need not have a port.
-    pub(in crate::admin) fn matches_value(&self, value: &str) -> bool {
+    pub(crate) fn matches_value(&self, value: &str) -> bool {
         let address = InstanceAddress::of_text(value);
         let host = || {
             let bare = authority(value);

@@ -7,8 +7,8 @@ use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::{BusyRow, Query, QueryResult};
 
-use crate::admin::gather;
-use crate::admin::node::{AdminNode, QueryError};
+use crate::gather;
+use crate::node::{AdminNode, QueryError};
 
 /// The busiest services that this node owns.
 pub(crate) async fn local_busiest(

@@ -2,28 +2,28 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_base::http::params::canonical;
 use rollcall_core::limits;
 use rollcall_core::model::names::NodeId;
 use rollcall_core::query::{ConnectionRow, Query, contains_ignoring_case};
 use serde::{Deserialize, Serialize};
 
 use super::{FirstRows, ask};
-use crate::admin::gather::{deadline, for_each};
-use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::peer_query::{ConnectionFilter, Survey, TextMatch};
-use crate::http::params::canonical;
+use crate::gather::{deadline, for_each};
+use crate::node::{AdminNode, QueryError};
+use crate::peer_query::{ConnectionFilter, Survey, TextMatch};
 
 /// The matching connections of one node.
 #[derive(Serialize, Deserialize)]
-pub(in crate::admin) struct ConnectionMatches {
+pub(crate) struct ConnectionMatches {
     /// The total number of matches.
-    pub(in crate::admin) count: u64,
-    pub(in crate::admin) first: FirstRows<SocketAddr, ConnectionRow>,
+    pub(crate) count: u64,
+    pub(crate) first: FirstRows<SocketAddr, ConnectionRow>,
 }
 
 impl ConnectionFilter {
     /// Selects all connections from `ip`, or those of `app` if it is not empty.
-    pub(in crate::admin) fn at(ip: IpAddr, app: &str) -> Self {
+    pub(crate) fn at(ip: IpAddr, app: &str) -> Self {
         Self {
             address: ip.to_string(),
             app: match app {
@@ -54,7 +54,7 @@ impl ConnectionFilter {
 
 /// The connections of a node that does not know [`Survey::Scan`]. `None` if they are too many, or if
 /// it does not respond.
-pub(in crate::admin) async fn of_older_node(
+pub(crate) async fn of_older_node(
     node: &dyn AdminNode,
     peer: NodeId,
     address: &str,
@@ -78,7 +78,7 @@ pub(in crate::admin) async fn of_older_node(
 }
 
 /// Searches this node's connections.
-pub(in crate::admin) async fn local_connections(
+pub(crate) async fn local_connections(
     node: &dyn AdminNode,
     filter: &ConnectionFilter,
 ) -> Result<ConnectionMatches, QueryError> {

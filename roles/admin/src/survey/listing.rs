@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::protocol::nacos::tools;
@@ -12,10 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::address::AddressSearch;
 use super::scan::{ClusterScan, ResultBudget, ScanRow};
 use super::services::{ServiceSummary, of_older_node};
-use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::peer_query::{RowFilter, ScanTable};
-use crate::http::params::Params;
-use crate::http::reply::ApiError;
+use crate::node::{AdminNode, QueryError};
+use crate::peer_query::{RowFilter, ScanTable};
 
 /// The number of matching providers that are kept for each service.
 const PROVIDERS_MAX: usize = 3;
@@ -24,22 +24,22 @@ const PROVIDER_CHARS_MAX: usize = 100;
 
 /// Selects and orders services. An empty field matches everything.
 #[derive(Clone, Debug, Default)]
-pub(in crate::admin) struct ServiceSearch {
+pub(crate) struct ServiceSearch {
     /// The whole name.
-    pub(in crate::admin) service: String,
+    pub(crate) service: String,
     /// A case-insensitive substring of the name.
-    pub(in crate::admin) named: String,
-    pub(in crate::admin) instance_id: String,
-    pub(in crate::admin) group: String,
+    pub(crate) named: String,
+    pub(crate) instance_id: String,
+    pub group: String,
     /// An address that a provider has published, or from which it registered.
-    pub(in crate::admin) address: String,
-    pub(in crate::admin) order: ServiceOrder,
-    pub(in crate::admin) is_reversed: bool,
+    pub(crate) address: String,
+    pub(crate) order: ServiceOrder,
+    pub(crate) is_reversed: bool,
 }
 
 /// Names ascend, and numbers and times descend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::admin) enum ServiceOrder {
+pub(crate) enum ServiceOrder {
     #[default]
     Name,
     Publishers,
@@ -49,7 +49,7 @@ pub(in crate::admin) enum ServiceOrder {
 
 impl ServiceOrder {
     /// The value of the parameter `sort`.
-    pub(in crate::admin) fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Name => "name",
             Self::Publishers => "publishers",
@@ -74,7 +74,7 @@ impl ServiceOrder {
 }
 
 impl ServiceSearch {
-    pub(in crate::admin) fn from_params(params: &Params) -> Result<Self, ApiError> {
+    pub(crate) fn from_params(params: &Params) -> Result<Self, ApiError> {
         let text = |name| params.value(name).unwrap_or_default().to_owned();
         let order = params.value("sort").map(ServiceOrder::parse).transpose()?;
         Ok(Self {
@@ -97,20 +97,23 @@ impl ServiceSearch {
 }
 
 /// A service that has publishers or subscribers.
-pub(in crate::admin) struct FoundService {
-    pub(in crate::admin) id: DataInfoId,
-    pub(in crate::admin) summary: ServiceSummary,
+pub(crate) struct FoundService {
+    pub(crate) id: DataInfoId,
+    pub(crate) summary: ServiceSummary,
     /// Some of the published values that a search by address found.
-    pub(in crate::admin) providers: Vec<String>,
+    pub(crate) providers: Vec<String>,
 }
 
 /// A service in the response of `/api/services`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct ServiceEntry {
-    pub(crate) service: String,
-    pub(crate) instance_id: String,
-    pub(crate) group: String,
+pub struct ServiceEntry {
+    /// The name of the service.
+    pub service: String,
+    /// The instance id, which is the service's namespace.
+    pub instance_id: String,
+    /// The group of the service.
+    pub group: String,
     pub(crate) publishers: u64,
     pub(crate) subscribers: u64,
     /// A string, because some JSON parsers lose precision on 64-bit numbers.
@@ -118,7 +121,7 @@ pub(crate) struct ServiceEntry {
 }
 
 impl FoundService {
-    pub(in crate::admin) fn entry(&self) -> ServiceEntry {
+    pub(crate) fn entry(&self) -> ServiceEntry {
         ServiceEntry {
             service: self.id.data_id().to_owned(),
             instance_id: self.id.instance_id().to_owned(),
@@ -132,26 +135,26 @@ impl FoundService {
 
 /// The sums over all matching services.
 #[derive(Debug, Default, Serialize)]
-pub(in crate::admin) struct Totals {
-    pub(in crate::admin) services: u64,
-    pub(in crate::admin) publishers: u64,
-    pub(in crate::admin) subscribers: u64,
+pub(crate) struct Totals {
+    pub(crate) services: u64,
+    pub(crate) publishers: u64,
+    pub(crate) subscribers: u64,
 }
 
 /// The result of a search.
-pub(in crate::admin) struct ServiceListing<'a> {
-    pub(in crate::admin) services: Vec<FoundService>,
-    pub(in crate::admin) totals: Totals,
+pub(crate) struct ServiceListing<'a> {
+    pub(crate) services: Vec<FoundService>,
+    pub(crate) totals: Totals,
     /// The number of services in each namespace and group, whichever of them the search selects.
-    pub(in crate::admin) namespaces: BTreeMap<String, u64>,
-    pub(in crate::admin) groups: BTreeMap<String, u64>,
+    pub(crate) namespaces: BTreeMap<String, u64>,
+    pub(crate) groups: BTreeMap<String, u64>,
     /// The nodes whose services or subscribers may be missing.
-    pub(in crate::admin) silent: Vec<NodeRecord>,
+    pub(crate) silent: Vec<NodeRecord>,
     budget: ResultBudget<'a>,
 }
 
 impl<'a> ServiceListing<'a> {
-    pub(in crate::admin) async fn find(
+    pub(crate) async fn find(
         node: &'a dyn AdminNode,
         search: &ServiceSearch,
     ) -> Result<Self, QueryError> {

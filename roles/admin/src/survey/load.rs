@@ -4,19 +4,19 @@ use rollcall_core::stats::Stats;
 use rollcall_io::host;
 use serde::{Deserialize, Serialize};
 
-use crate::admin::gather;
-use crate::admin::node::{AdminNode, QueryError};
+use crate::gather;
+use crate::node::{AdminNode, QueryError};
 
 /// The load counters of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct NodeLoad {
+pub struct NodeLoad {
     /// The process uptime at the time of the snapshot.
-    pub(crate) up_ms: u64,
+    pub up_ms: u64,
     /// The resident memory of the process.
-    pub(crate) resident_bytes: u64,
+    pub resident_bytes: u64,
     /// The counters of each core, serialized under the field names of `Stats`.
-    pub(crate) cores: Vec<Stats>,
+    pub cores: Vec<Stats>,
 }
 
 impl NodeLoad {

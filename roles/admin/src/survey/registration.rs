@@ -1,62 +1,74 @@
 //! A registration as searches return it, and as `rollcall show` and `who` print it.
 
+use rollcall_base::http::params::canonical;
 use rollcall_core::meta::MetaState;
 use rollcall_core::meta::overrides::effective_instances;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::{PublisherRow, RegistrationRow, SharedPublisher};
 use serde::{Deserialize, Serialize};
 
-use crate::http::params::canonical;
-
 /// A publisher, subscriber or watcher. It has no id, because an id is enough to cancel it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Registration {
+pub struct Registration {
+    /// What the client has registered as.
     #[serde(rename = "type")]
-    pub(crate) kind: RegistrationKind,
-    pub(crate) service: String,
-    pub(crate) instance_id: String,
-    pub(crate) group: String,
+    pub kind: RegistrationKind,
+    /// The name of the service.
+    pub service: String,
+    /// The instance id, which is the service's namespace.
+    pub instance_id: String,
+    /// The group of the service.
+    pub group: String,
     /// The address from which it was registered.
-    pub(crate) client: String,
-    pub(crate) app: Option<String>,
-    pub(crate) zone: Option<String>,
+    pub client: String,
+    /// The client's application, if known.
+    pub app: Option<String>,
+    /// The client's zone, if known.
+    pub zone: Option<String>,
     /// The node that holds it for its client. A publisher in a grace period may have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) node: Option<String>,
+    pub node: Option<String>,
     /// The published strings.
-    pub(crate) values: Vec<String>,
+    pub values: Vec<String>,
     /// The instances among them that are offline, unhealthy or overridden.
-    pub(crate) instances: Vec<InstanceState>,
+    pub instances: Vec<InstanceState>,
     /// The scope of a subscriber.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) scope: Option<String>,
+    pub scope: Option<String>,
 }
 
 /// What a client has registered as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum RegistrationKind {
+pub enum RegistrationKind {
+    /// Provides the service.
     Publisher,
+    /// Receives the service's list.
     Subscriber,
+    /// Receives a stored value.
     Watcher,
 }
 
 /// How an instance differs from an ordinary one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct InstanceState {
-    pub(crate) address: String,
-    pub(crate) enabled: bool,
-    pub(crate) healthy: bool,
+pub struct InstanceState {
+    /// The address of the instance.
+    pub address: String,
+    /// False if the instance is disabled.
+    pub enabled: bool,
+    /// False if the instance is unhealthy.
+    pub healthy: bool,
     pub(crate) overridden: bool,
 }
 
 /// The response of `/api/registrations`.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct RegistrationList {
-    pub(crate) registrations: Vec<Registration>,
+pub struct RegistrationList {
+    /// The registrations that match the query.
+    pub registrations: Vec<Registration>,
     /// The nodes whose registrations may be missing.
-    pub(crate) silent: Vec<String>,
+    pub silent: Vec<String>,
 }
 
 impl Registration {
@@ -96,12 +108,12 @@ impl Registration {
     }
 
     /// Its service.
-    pub(crate) fn id(&self) -> DataInfoId {
+    pub fn id(&self) -> DataInfoId {
         DataInfoId::new(&self.service, &self.instance_id, &self.group)
     }
 
     /// About the size of its texts.
-    pub(in crate::admin) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let names = [&self.service, &self.instance_id, &self.group];
         let texts = names.into_iter().chain(&self.app).chain(&self.zone);
         texts.chain(&self.values).map(String::len).sum()

@@ -8,15 +8,13 @@ use rollcall_core::limits;
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::{Name, NodeId};
 
-use crate::admin::gather::{deadline, large_response_busy, too_slow};
-use crate::admin::node::{AdminNode, LargeResponsePermit, Pending, QueryError};
-use crate::admin::peer_query::{
-    AdminPeerQuery, RowFilter, ScanPosition, ScanRequest, ScanTable, Survey,
-};
-pub(in crate::admin) use page::{ScanPage, ScanRow, local_page};
+use crate::gather::{deadline, large_response_busy, too_slow};
+use crate::node::{AdminNode, LargeResponsePermit, Pending, QueryError};
+use crate::peer_query::{AdminPeerQuery, RowFilter, ScanPosition, ScanRequest, ScanTable, Survey};
+pub(crate) use page::{ScanPage, ScanRow, local_page};
 
 /// A listing in progress, which may read several tables.
-pub(in crate::admin) struct ClusterScan<'a> {
+pub(crate) struct ClusterScan<'a> {
     node: &'a dyn AdminNode,
     filter: RowFilter,
     /// This node's name, which is empty on a standalone node.
@@ -28,7 +26,7 @@ pub(in crate::admin) struct ClusterScan<'a> {
 }
 
 impl<'a> ClusterScan<'a> {
-    pub(in crate::admin) fn new(node: &'a dyn AdminNode, filter: RowFilter) -> Self {
+    pub(crate) fn new(node: &'a dyn AdminNode, filter: RowFilter) -> Self {
         let cluster = node.cluster();
         let own_name = cluster.as_ref().and_then(|it| it.name_of(it.node).cloned());
         let peers = cluster.map_or_else(Vec::new, |cluster| {
@@ -46,7 +44,7 @@ impl<'a> ClusterScan<'a> {
 
     /// Passes each matching row to `each`, with the name of its node. Fails if `each` or this node
     /// does. A peer that fails is left out from then on.
-    pub(in crate::admin) async fn read(
+    pub(crate) async fn read(
         &mut self,
         table: ScanTable,
         mut each: impl AsyncFnMut(Name, ScanRow) -> Result<(), QueryError>,
@@ -95,7 +93,7 @@ impl<'a> ClusterScan<'a> {
     }
 
     /// The nodes whose rows are missing.
-    pub(in crate::admin) fn into_silent(self) -> Vec<NodeRecord> {
+    pub(crate) fn into_silent(self) -> Vec<NodeRecord> {
         self.silent
     }
 
@@ -114,14 +112,14 @@ impl<'a> ClusterScan<'a> {
 }
 
 /// Bounds the memory of a result that is collected before it is sent.
-pub(in crate::admin) struct ResultBudget<'a> {
+pub(crate) struct ResultBudget<'a> {
     node: &'a dyn AdminNode,
     bytes: usize,
     permit: Option<LargeResponsePermit>,
 }
 
 impl<'a> ResultBudget<'a> {
-    pub(in crate::admin) fn new(node: &'a dyn AdminNode) -> Self {
+    pub(crate) fn new(node: &'a dyn AdminNode) -> Self {
         Self {
             node,
             bytes: 0,
@@ -130,7 +128,7 @@ impl<'a> ResultBudget<'a> {
     }
 
     /// Accounts for one more row with this much text.
-    pub(in crate::admin) fn add(&mut self, text_bytes: usize) -> Result<(), QueryError> {
+    pub(crate) fn add(&mut self, text_bytes: usize) -> Result<(), QueryError> {
         self.bytes += text_bytes + limits::LISTING_ROW_BYTES;
         if self.bytes > limits::LISTING_LARGE_BYTES && self.permit.is_none() {
             self.permit = self.node.large_response_permit();

@@ -2,14 +2,14 @@
 
 use std::net::SocketAddr;
 
+use rollcall_base::http::params::canonical;
 use rollcall_core::limits;
 use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::query::{PublisherRow, Query, RegistrationRow, Selection, SubscriberRow};
 use serde::{Deserialize, Serialize};
 
-use crate::admin::gather::{deadline, find_datum, for_each};
-use crate::admin::node::{AdminNode, QueryError};
-use crate::http::params::canonical;
+use crate::gather::{deadline, find_datum, for_each};
+use crate::node::{AdminNode, QueryError};
 
 /// The number of strings shown per publisher.
 const STRINGS_MAX: usize = 4;
@@ -18,29 +18,29 @@ const STRING_CHARS_MAX: usize = 300;
 
 /// One node's view of a service.
 #[derive(Default, Serialize, Deserialize)]
-pub(in crate::admin) struct ServiceDetail {
-    pub(in crate::admin) version: i64,
-    pub(in crate::admin) publishers: u64,
+pub(crate) struct ServiceDetail {
+    pub(crate) version: i64,
+    pub(crate) publishers: u64,
     /// The first publishers, up to the display limit.
-    pub(in crate::admin) listed: Vec<Registrant>,
-    pub(in crate::admin) subscribers: u64,
-    pub(in crate::admin) consumers: Vec<Registrant>,
+    pub(crate) listed: Vec<Registrant>,
+    pub(crate) subscribers: u64,
+    pub(crate) consumers: Vec<Registrant>,
 }
 
 /// A publisher or subscriber. The registration id is omitted, because it is enough to cancel the
 /// registration.
 #[derive(Serialize, Deserialize)]
-pub(in crate::admin) struct Registrant {
-    pub(in crate::admin) address: SocketAddr,
-    pub(in crate::admin) app: Option<Name>,
-    pub(in crate::admin) zone: Option<Name>,
-    pub(in crate::admin) since_ms: i64,
+pub(crate) struct Registrant {
+    pub(crate) address: SocketAddr,
+    pub(crate) app: Option<Name>,
+    pub(crate) zone: Option<Name>,
+    pub(crate) since_ms: i64,
     /// The published strings, or the subscription's scope.
-    pub(in crate::admin) says: Vec<String>,
-    pub(in crate::admin) unsaid: usize,
+    pub(crate) says: Vec<String>,
+    pub(crate) unsaid: usize,
     /// The version that a subscriber has acknowledged, and when. Older releases omit it.
     #[serde(default)]
-    pub(in crate::admin) acknowledged: Option<(i64, u64)>,
+    pub(crate) acknowledged: Option<(i64, u64)>,
 }
 
 impl Registrant {
@@ -66,7 +66,7 @@ impl Registrant {
 }
 
 /// The service's publishers stored on this node, and its subscribers connected here.
-pub(in crate::admin) async fn local_service(
+pub(crate) async fn local_service(
     node: &dyn AdminNode,
     id: &DataInfoId,
 ) -> Result<ServiceDetail, QueryError> {

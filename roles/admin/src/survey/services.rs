@@ -1,5 +1,6 @@
 //! Searches the services of one node by name, and counts their healthy instances.
 
+use rollcall_base::http::params::data_info_id;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::overrides::effective_instances;
@@ -10,34 +11,33 @@ use rollcall_core::query::{
 use serde::{Deserialize, Serialize};
 
 use super::{FirstRows, ask, survey_cluster};
-use crate::admin::gather::{deadline, find_datum, for_each};
-use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::peer_query::{ServiceFilter, Survey};
-use crate::http::params::data_info_id;
+use crate::gather::{deadline, find_datum, for_each};
+use crate::node::{AdminNode, QueryError};
+use crate::peer_query::{ServiceFilter, Survey};
 
 /// A row of the service list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::admin) struct ServiceSummary {
-    pub(in crate::admin) publishers: u64,
-    pub(in crate::admin) version: i64,
-    pub(in crate::admin) clients: u64,
+pub(crate) struct ServiceSummary {
+    pub(crate) publishers: u64,
+    pub(crate) version: i64,
+    pub(crate) clients: u64,
     /// `None` without publishers, or from an older node.
     #[serde(default)]
-    pub(in crate::admin) health: Option<HealthCounts>,
+    pub(crate) health: Option<HealthCounts>,
 }
 
 /// The instances of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::admin) struct HealthCounts {
-    pub(in crate::admin) instances: u64,
+pub(crate) struct HealthCounts {
+    pub(crate) instances: u64,
     /// Those that are both healthy and enabled.
-    pub(in crate::admin) healthy: u64,
+    pub(crate) healthy: u64,
 }
 
 impl ServiceSummary {
     /// Merges another node's row. The newest replica gives the publisher count, and subscribers are
     /// summed, because each is on one node.
-    pub(in crate::admin) fn add(&mut self, other: Self) {
+    pub(crate) fn add(&mut self, other: Self) {
         if other.version > self.version {
             (self.version, self.publishers) = (other.version, other.publishers);
             self.health = other.health;
@@ -48,10 +48,10 @@ impl ServiceSummary {
     }
 }
 
-pub(in crate::admin) type ServiceRows = FirstRows<String, ServiceSummary>;
+pub(crate) type ServiceRows = FirstRows<String, ServiceSummary>;
 
 /// The matching services that this node stores or has subscribers for.
-pub(in crate::admin) async fn local_services(
+pub(crate) async fn local_services(
     node: &dyn AdminNode,
     search: &ServiceFilter,
 ) -> Result<ServiceRows, QueryError> {
@@ -123,7 +123,7 @@ pub(super) async fn of_older_node(
 }
 
 /// The instance counts of some services, each from the node with its newest list.
-pub(in crate::admin) async fn cluster_health(
+pub(crate) async fn cluster_health(
     node: &dyn AdminNode,
     services: &[DataInfoId],
 ) -> Vec<Option<HealthCounts>> {

@@ -205,7 +205,7 @@ fn a_single_connection_over_the_memory_limit_is_returned() {
 #[test]
 fn the_format_of_6_x_has_its_defaults_and_shows_what_is_absent() {
     let node = empty();
-    node.facts.borrow_mut().sofa_format = crate::config::SofaFormat::V6;
+    node.facts.borrow_mut().sofa_format = rollcall_base::config::SofaFormat::V6;
     let port = TestPort::of(&node, DATA);
 
     let datum = port.get("/digest/datum/query?dataId=absent&group=DEFAULT_GROUP");

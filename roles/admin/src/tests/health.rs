@@ -2,9 +2,9 @@
 
 use rollcall_core::meta::membership::{AbsentNode, UnhealthyNode};
 use rollcall_core::model::names::NodeId;
+use rollcall_meta::raft::RaftStatus;
 
 use super::*;
-use crate::meta::raft::RaftStatus;
 
 #[test]
 fn a_serving_node_responds_as_sofaregistry_does() {

@@ -1,9 +1,9 @@
 //! The Nacos admin endpoints.
 
+use rollcall_base::runtime::client_move::{ClientMove, Redirect};
 use rollcall_core::query::ClientInfo;
 
 use super::*;
-use crate::runtime::client_move::{ClientMove, Redirect};
 
 const NAME: &str = "1700000000000_10.0.0.7_51234";
 
@@ -103,7 +103,7 @@ fn a_redirect_names_the_nacos_listener_of_the_other_node() {
             .borrow_mut()
             .extend(answer.map(str::to_owned));
 
-        let redirects = pin!(crate::admin::redirects(&node, &transfers, 4));
+        let redirects = pin!(crate::redirects(&node, &transfers, 4));
         let redirects = redirects.poll(&mut Context::from_waker(Waker::noop()));
 
         let (to, fraction) = (expected.map(Into::into), 0.25);

@@ -132,7 +132,9 @@ fn remote_changes_need_the_token_and_reads_do_not() {
         port
     };
     let with_token = || AccessPolicy {
-        token: Some(crate::config::MaskedString::new("s3cret".to_owned())),
+        token: Some(rollcall_base::config::MaskedString::new(
+            "s3cret".to_owned(),
+        )),
         trust_loopback: false,
         ..AccessPolicy::default()
     };
@@ -195,7 +197,7 @@ fn read_only_callers_see_no_registration_ids() {
 
         let near = near.json();
         let mut redacted = near.clone();
-        crate::admin::api::json::redact_ids(&mut redacted);
+        crate::api::json::redact_ids(&mut redacted);
         assert_eq!(far.json(), redacted);
         assert_ne!(far.json(), near);
     }

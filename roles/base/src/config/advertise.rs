@@ -103,7 +103,7 @@ fn split(text: &str) -> Result<(&str, Option<&str>), ()> {
 }
 
 /// Whether `host` is a valid host name. A name of only digits and dots is a mistyped address.
-pub(crate) fn is_host_name(host: &str) -> bool {
+pub fn is_host_name(host: &str) -> bool {
     let label = |label: &str| {
         let word = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         !label.is_empty() && label.len() <= 63 && label.chars().all(word)

@@ -14,7 +14,7 @@ use super::session::{CLIENT_PORT, DISCOVERY_PORT};
 
 /// Normalizes a session server or discovery URL to its stored form. Returns `None` if `text` is
 /// neither.
-pub(crate) fn center_server(text: &str) -> Option<Box<str>> {
+pub fn center_server(text: &str) -> Option<Box<str>> {
     let stripped = DISCOVERY.map(|scheme| Some((scheme, text.strip_prefix(scheme)?)));
     let (scheme, host, port) = match stripped.into_iter().flatten().next() {
         Some((scheme, node)) => (scheme, node.trim_end_matches('/'), DISCOVERY_PORT),

@@ -17,7 +17,7 @@ impl MaskedString {
     }
 
     /// The secret itself, for authenticating to a node.
-    pub(crate) fn reveal(&self) -> &str {
+    pub fn reveal(&self) -> &str {
         &self.0
     }
 

@@ -43,19 +43,19 @@ pub(super) fn register_secret(secret: &str) {
 }
 
 /// Hides the credentials in text for operators. Call it before truncating the text.
-pub(crate) fn redact(text: &str) -> String {
+pub fn redact(text: &str) -> String {
     let configured = CONFIGURED.read().unwrap_or_else(PoisonError::into_inner);
     redact_with(text, &configured)
 }
 
 /// Like [`redact`], for text that returns to its sender. It is not compared with the configured
 /// secrets, because the result would confirm a guess without the delay for wrong secrets.
-pub(crate) fn redact_echo(text: &str) -> String {
+pub fn redact_echo(text: &str) -> String {
     redact_with(text, &[])
 }
 
 /// Like [`redact`], for the value of a parameter or a field.
-pub(crate) fn redact_value(name: &str, value: &str) -> String {
+pub fn redact_value(name: &str, value: &str) -> String {
     if is_credential(name) {
         return MASK.to_owned();
     }
@@ -63,7 +63,7 @@ pub(crate) fn redact_value(name: &str, value: &str) -> String {
 }
 
 /// Like [`redact`], for JSON that must stay valid. The parser bounds the depth.
-pub(crate) fn redact_json(value: &mut Value) {
+pub fn redact_json(value: &mut Value) {
     match value {
         Value::String(text) => *text = redact(text),
         Value::Array(values) => values.iter_mut().for_each(redact_json),
@@ -82,7 +82,7 @@ pub(crate) fn redact_json(value: &mut Value) {
 
 /// Like [`redact_echo`], for the target of a redirect or a link. Credential parameters are left
 /// out, and the others keep their spelling.
-pub(crate) fn redact_url(url: &str) -> String {
+pub fn redact_url(url: &str) -> String {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let kept = query.split('&').filter(|pair| {
         let name = pair.split('=').next().unwrap_or_default();

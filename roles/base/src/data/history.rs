@@ -25,14 +25,15 @@ const NOTES_QUEUED_MAX: usize = 1_024;
 const NAMES_MAX: usize = 4_096;
 
 /// Where and how a node keeps its history.
-pub(crate) struct HistoryOptions {
+pub struct HistoryOptions {
     /// The node's data directory.
-    pub(crate) data_dir: PathBuf,
-    pub(crate) bytes_max: u64,
+    pub data_dir: PathBuf,
+    /// The most disk space that the history files may take.
+    pub bytes_max: u64,
     /// Whether each change is also logged.
-    pub(crate) is_logged: bool,
+    pub is_logged: bool,
     /// The id and the name that the node has outside a cluster.
-    pub(crate) standalone: (NodeId, String),
+    pub standalone: (NodeId, String),
 }
 
 /// A handle to the history of this node.
@@ -59,7 +60,7 @@ struct SearchPermit(HistoryStore);
 
 impl HistoryStore {
     /// Starts the writer thread.
-    pub(crate) fn start(options: HistoryOptions, pool: Arc<BlockPool>) -> io::Result<Self> {
+    pub fn start(options: HistoryOptions, pool: Arc<BlockPool>) -> io::Result<Self> {
         let (jobs, queue) = mpsc::sync_channel(pool.blocks_max() + NOTES_QUEUED_MAX);
         let shared = Arc::new(SharedHistory {
             directory: options.data_dir.join("history"),
@@ -75,12 +76,13 @@ impl HistoryStore {
         Ok(Self { shared, jobs })
     }
 
-    pub(crate) fn pool(&self) -> &Arc<BlockPool> {
+    /// The pool from which the cores take their blocks.
+    pub fn pool(&self) -> &Arc<BlockPool> {
         &self.shared.pool
     }
 
     /// Queues the records of a core. It never waits.
-    pub(crate) fn append(&self, block: Block) {
+    pub fn append(&self, block: Block) {
         if let Err(mpsc::TrySendError::Full(Job::Block(block))) =
             self.jobs.try_send(Job::Block(block))
         {
@@ -90,20 +92,20 @@ impl HistoryStore {
     }
 
     /// Queues a note. `is_own` is false for the copy of another node's.
-    pub(crate) fn append_note(&self, note: Note, is_own: bool) {
+    pub fn append_note(&self, note: Note, is_own: bool) {
         if self.jobs.try_send(Job::Note { note, is_own }).is_err() {
             self.shared.pool.count_dropped(1);
         }
     }
 
     /// Queues the current labels of the cluster's nodes.
-    pub(crate) fn set_labels(&self, labels: Arc<BTreeMap<NodeId, String>>) {
+    pub fn set_labels(&self, labels: Arc<BTreeMap<NodeId, String>>) {
         // Without them, entries show the ids of new nodes.
         let _ = self.jobs.try_send(Job::Labels(labels));
     }
 
     /// Waits a limited time until all that is queued is written.
-    pub(crate) fn wait_until_written(&self) {
+    pub fn wait_until_written(&self) {
         let (done, written) = mpsc::sync_channel(1);
         if self.jobs.try_send(Job::Confirm(done)).is_ok() {
             // A stalled disk must hold up neither a search nor a shutdown.
@@ -113,11 +115,7 @@ impl HistoryStore {
 
     /// Searches the files, after what is queued is written. Returns `None` if too many searches
     /// wait, or after a timeout.
-    pub(crate) async fn search(
-        &self,
-        filter: HistoryFilter,
-        is_standalone: bool,
-    ) -> Option<HistoryPage> {
+    pub async fn search(&self, filter: HistoryFilter, is_standalone: bool) -> Option<HistoryPage> {
         let one_more = |count: usize| (count < limits::HISTORY_QUERIES_MAX).then_some(count + 1);
         let searches = &self.shared.searches;
         searches.fetch_update(Relaxed, Relaxed, one_more).ok()?;

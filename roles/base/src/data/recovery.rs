@@ -28,20 +28,20 @@ use rollcall_io::host;
 use shard::{ShardEnd, ShardReadOptions, ShardReplayer};
 
 /// The directory of all generations, inside the data directory.
-pub(crate) const JOURNAL: &str = "journal";
+pub const JOURNAL: &str = "journal";
 /// The file that names the current generation.
-pub(crate) const CURRENT: &str = "current";
+pub const CURRENT: &str = "current";
 /// The extension of the marker file next to the journal directory. It reveals a journal that was
 /// lost entirely.
 const MARKER_EXTENSION: &str = "begun";
 /// The file that records how services map to cores.
 const MAPPING_FILE: &str = "ring";
 /// The cluster id in segment headers. Zero means that the journal is not tied to a cluster.
-pub(crate) const CLUSTER: u64 = 0;
+pub const CLUSTER: u64 = 0;
 
 /// The journals of a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Journals {
+pub struct Journals {
     root: PathBuf,
     /// The generation that this process writes.
     generation: u64,
@@ -66,11 +66,14 @@ pub(crate) struct Journals {
 
 /// Why the journal cannot be recovered.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RecoveryError {
+pub enum RecoveryError {
+    /// A file operation failed.
     #[error("{0}")]
     Disk(DiskError),
+    /// The manifest at this path is invalid.
     #[error("{0}: {1}")]
     Manifest(PathBuf, ManifestError),
+    /// The segment at this path has an invalid header.
     #[error("{0}: {1}")]
     Segment(PathBuf, HeaderError),
     /// A directory or a small file cannot be accessed.
@@ -83,7 +86,9 @@ pub(crate) enum RecoveryError {
         .journal.parent().unwrap_or(.journal).display()
     )]
     Lost {
+        /// The missing or damaged file.
         file: PathBuf,
+        /// What is wrong with the file.
         why: String,
         /// The directory of all generations.
         journal: PathBuf,
@@ -91,16 +96,18 @@ pub(crate) enum RecoveryError {
 }
 
 /// The recovered state of one shard.
-pub(crate) struct RecoveredShard {
-    pub(crate) previous_run: ExistingLog,
-    pub(crate) replayed: Replayed,
+pub struct RecoveredShard {
+    /// The log that earlier runs left on disk.
+    pub previous_run: ExistingLog,
+    /// The result of replaying that log.
+    pub replayed: Replayed,
     /// The number of journal regions that could not be read.
-    pub(crate) damages: u64,
+    pub damages: u64,
 }
 
 impl Journals {
     /// Determines the current generation. Changes nothing on disk.
-    pub(crate) fn find(
+    pub fn find(
         data_dir: &Path,
         cores: u16,
         durability: Durability,
@@ -148,23 +155,23 @@ impl Journals {
     }
 
     /// When journal writes are fsynced.
-    pub(crate) fn durability(&self) -> Durability {
+    pub fn durability(&self) -> Durability {
         self.durability
     }
 
     /// The number of shards.
-    pub(crate) fn cores(&self) -> u16 {
+    pub fn cores(&self) -> u16 {
         self.cores
     }
 
     /// The kernel's id of the current boot.
-    pub(crate) fn boot_id(&self) -> [u8; 16] {
+    pub fn boot_id(&self) -> [u8; 16] {
         self.boot_id
     }
 
     /// Clears the target directory of a migration. An earlier migration may have been killed
     /// halfway.
-    pub(crate) fn clear_migration_target(&self) -> Result<(), RecoveryError> {
+    pub fn clear_migration_target(&self) -> Result<(), RecoveryError> {
         if !self.needs_migration() {
             return Ok(());
         }
@@ -176,18 +183,18 @@ impl Journals {
     }
 
     /// Whether the journal must be rewritten for another number of cores or another mapping.
-    pub(crate) fn needs_migration(&self) -> bool {
+    pub fn needs_migration(&self) -> bool {
         self.migrate_from.is_some()
     }
 
     /// The directory that this core writes to.
-    pub(crate) fn path_of(&self, core: CoreId) -> PathBuf {
+    pub fn path_of(&self, core: CoreId) -> PathBuf {
         self.path_in(self.generation, core)
     }
 
     /// Makes this generation the current one and removes the others. Called when all cores have
     /// recovered their services.
-    pub(crate) fn commit_generation(&self) -> Result<(), RecoveryError> {
+    pub fn commit_generation(&self) -> Result<(), RecoveryError> {
         if self.durability == Durability::Off {
             self.remove_outdated();
             return Ok(());
@@ -229,7 +236,7 @@ impl Journals {
     }
 
     /// Whether a journal of a previous run exists.
-    pub(crate) fn has_previous_run(&self) -> bool {
+    pub fn has_previous_run(&self) -> bool {
         self.is_current || self.migrate_from.is_some()
     }
 
@@ -274,7 +281,7 @@ impl Journals {
 
     /// Replays the journal for this core. Blocks. Truncates torn tails and removes unreferenced
     /// files.
-    pub(crate) fn recover(
+    pub fn recover(
         &self,
         core: CoreId,
         seed: Seed,
@@ -432,7 +439,7 @@ fn existed(done: io::Result<()>) -> io::Result<bool> {
 }
 
 /// The numeric names in a directory, sorted: the generations, or the shards of one generation.
-pub(crate) fn numbered_entries(path: &Path) -> io::Result<Vec<u64>> {
+pub fn numbered_entries(path: &Path) -> io::Result<Vec<u64>> {
     let entries = match fs::read_dir(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,

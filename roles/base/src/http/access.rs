@@ -61,7 +61,7 @@ pub struct AccessPolicy {
     /// Whether the Bolt port requires TLS.
     pub requires_tls_for_bolt: bool,
     /// The throttle and the refusal counters, shared by all copies of this policy.
-    pub(crate) node_guard: Arc<NodeGuard>,
+    pub node_guard: Arc<NodeGuard>,
 }
 
 impl Default for AccessPolicy {
@@ -107,13 +107,13 @@ impl AccessPolicy {
     }
 
     /// Sets the secret from which the secrets of access keys are derived.
-    pub(crate) fn with_root(mut self, root_secret: Option<Secret>) -> Self {
+    pub fn with_root(mut self, root_secret: Option<Secret>) -> Self {
         self.root_secret = root_secret;
         self
     }
 
     /// The access keys of a node that has loaded none.
-    pub(crate) fn empty_keys(&self) -> AccessKeys {
+    pub fn empty_keys(&self) -> AccessKeys {
         if self.requires_keys {
             AccessKeys::required(self.root_secret.clone())
         } else {
@@ -122,7 +122,7 @@ impl AccessPolicy {
     }
 
     /// Checks that a client may reach the client API, which then checks its access key.
-    pub(crate) fn check_client(
+    pub fn check_client(
         &self,
         head: &RequestHead,
         peer: SocketAddr,
@@ -143,13 +143,13 @@ impl AccessPolicy {
 
     /// Whether a request to the `/v1` API needs TLS. That API has no setting of its own, and offers
     /// what the other ports offer. If only Bolt requires TLS, programs on this host are exempt.
-    pub(crate) fn requires_tls_for_v1(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+    pub fn requires_tls_for_v1(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
         self.requires_tls_for_http || self.requires_tls_for_bolt && !self.is_local(headers, peer)
     }
 
     /// Checks a bearer token that names no key, like [`Self::judge`]. It is not a guess if
     /// the node has no secret at all.
-    pub(crate) fn check_token(
+    pub fn check_token(
         &self,
         given: &str,
         peer: SocketAddr,
@@ -163,13 +163,13 @@ impl AccessPolicy {
 
     /// Whether this is the admin token. The caller must not reveal the result without
     /// [`Self::check_token`].
-    pub(crate) fn is_token(&self, given: &str) -> bool {
+    pub fn is_token(&self, given: &str) -> bool {
         self.token.as_ref().is_some_and(|it| it.matches(given))
     }
 
     /// Counts an attempt in the throttle of wrong secrets, and returns `is_right`. The error is how
     /// long the address must wait.
-    pub(crate) fn judge(
+    pub fn judge(
         &self,
         target: GuessTarget,
         given: &str,
@@ -185,12 +185,12 @@ impl AccessPolicy {
     }
 
     /// Whether a program may make changes without credentials.
-    pub(crate) fn is_trusted(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+    pub fn is_trusted(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
         self.is_open || self.trust_loopback && self.is_local(headers, peer)
     }
 
     /// Whether the request originates on this host. One that a local proxy forwarded does not.
-    pub(crate) fn is_local(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+    pub fn is_local(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
         let is_forwarded = [FORWARDED, FORWARDED_FOR, REAL_IP]
             .iter()
             .any(|name| headers.contains_key(name));
@@ -200,7 +200,7 @@ impl AccessPolicy {
 
     /// Rejects unknown host names, which defeats DNS rebinding. A request without a host name
     /// passes, because browsers always send one.
-    pub(crate) fn check_host(&self, head: &RequestHead) -> Result<(), ApiError> {
+    pub fn check_host(&self, head: &RequestHead) -> Result<(), ApiError> {
         if self.accepts_any_host_name && !is_from_browser(&head.headers) {
             return Ok(());
         }
@@ -244,12 +244,13 @@ impl fmt::Debug for AccessPolicy {
     }
 }
 
-pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
+/// The bearer token of the `Authorization` header.
+pub fn bearer(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
 /// Whether a certificate grants full admin access.
-pub(crate) fn is_operator_certificate(certificate: &PeerCertificate) -> bool {
+pub fn is_operator_certificate(certificate: &PeerCertificate) -> bool {
     &*certificate.role == OPERATOR
 }

@@ -8,7 +8,7 @@ use hyper::header::{HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT};
 /// A page's request has `Origin` unless it is a GET or HEAD. Those may have no sign other than the
 /// user agent, because a page can suppress `Referer`, and fetch metadata goes only to HTTPS and
 /// loopback addresses.
-pub(crate) fn is_from_browser(headers: &HeaderMap) -> bool {
+pub fn is_from_browser(headers: &HeaderMap) -> bool {
     let mut agents = headers.get_all(USER_AGENT).iter();
     headers.contains_key(ORIGIN)
         || headers.contains_key(REFERER)

@@ -8,7 +8,7 @@ use super::reply::ApiError;
 use super::time::parse_time;
 
 /// Parses `service`, `group`, `instanceId`, `address`, `app`, `since`, `until` and `limit`.
-pub(crate) fn parse_filter(params: &Params, now_ms: u64) -> Result<HistoryFilter, ApiError> {
+pub fn parse_filter(params: &Params, now_ms: u64) -> Result<HistoryFilter, ApiError> {
     let invalid = |name, why| ApiError::Parameter { name, why };
     let text = |name| params.raw(name).filter(|it| !it.is_empty());
     let time = |name| {

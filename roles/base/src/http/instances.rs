@@ -10,7 +10,7 @@ use super::reply;
 
 /// An instance as consumers see it.
 #[derive(Serialize)]
-pub(crate) struct InstanceJson<'a> {
+pub struct InstanceJson<'a> {
     address: String,
     cluster: &'a str,
     enabled: bool,
@@ -55,14 +55,14 @@ struct ChangeJson {
 }
 
 /// The response that lists instances.
-pub(crate) fn instances_response(instances: &[EffectiveInstance]) -> HttpResponse {
+pub fn instances_response(instances: &[EffectiveInstance]) -> HttpResponse {
     let instances: Vec<_> = instances.iter().map(InstanceJson::from).collect();
     reply::json(&BTreeMap::from([("instances", instances)]))
 }
 
 /// Parses the body of a change. It is JSON whatever its declared type, because `curl -d` declares a
 /// form.
-pub(crate) fn parse_override_change(body: &[u8]) -> Result<OverrideChange, String> {
+pub fn parse_override_change(body: &[u8]) -> Result<OverrideChange, String> {
     let expected = "the body must be a JSON object with enabled, weight, metadata or pinned";
     // serde would also read the fields from an array.
     if !body.trim_ascii_start().starts_with(b"{") {

@@ -13,7 +13,7 @@ use crate::http::reply::{ApiError, check_type};
 
 /// Decoded parameter names and values.
 #[derive(Debug, Default)]
-pub(crate) struct Params(Parameters);
+pub struct Params(Parameters);
 
 impl From<ParameterError> for ApiError {
     fn from(error: ParameterError) -> Self {
@@ -23,7 +23,7 @@ impl From<ParameterError> for ApiError {
 
 impl Params {
     /// Parses a query string for a log. Never fails.
-    pub(crate) fn from_query(query: Option<&str>) -> Self {
+    pub fn from_query(query: Option<&str>) -> Self {
         Self(Parameters::parse_lossy(
             query.unwrap_or_default().as_bytes(),
         ))
@@ -31,7 +31,7 @@ impl Params {
 
     /// Parses the query string of a request. Server discovery `is_lenient` about escapes, because
     /// Java clients do not encode their values.
-    pub(crate) fn for_request(query: Option<&str>, is_lenient: bool) -> Result<Self, ApiError> {
+    pub fn for_request(query: Option<&str>, is_lenient: bool) -> Result<Self, ApiError> {
         if is_lenient {
             return Ok(Self::from_query(query));
         }
@@ -40,13 +40,13 @@ impl Params {
     }
 
     /// Parses a request body that must be a form.
-    pub(crate) fn from_form(headers: &HeaderMap, body: &[u8]) -> Result<Self, ApiError> {
+    pub fn from_form(headers: &HeaderMap, body: &[u8]) -> Result<Self, ApiError> {
         check_type(headers, parameters::FORM_TYPE)?;
         Ok(Self(Parameters::parse(body)?))
     }
 
     /// Parses a request body unless it is declared as something other than a form.
-    pub(crate) fn from_optional_form(headers: &HeaderMap, body: &[u8]) -> Result<Self, ApiError> {
+    pub fn from_optional_form(headers: &HeaderMap, body: &[u8]) -> Result<Self, ApiError> {
         if parameters::is_form_type(headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes)) {
             Ok(Self(Parameters::parse(body)?))
         } else {
@@ -55,33 +55,34 @@ impl Params {
     }
 
     /// All parameters in request order.
-    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.pairs()
     }
 
     /// The first value of a parameter, trimmed. An empty value counts as absent, and so does
     /// `null`, which Java clients send for no value.
-    pub(crate) fn value(&self, name: &str) -> Option<&str> {
+    pub fn value(&self, name: &str) -> Option<&str> {
         let value = self.raw(name)?.trim();
         (!value.is_empty() && value != "null").then_some(value)
     }
 
     /// The first value of a parameter, unmodified.
-    pub(crate) fn raw(&self, name: &str) -> Option<&str> {
+    pub fn raw(&self, name: &str) -> Option<&str> {
         self.0.first(name)
     }
 
-    pub(crate) fn required(&self, name: &'static str) -> Result<&str, ApiError> {
+    /// Like [`Self::value`], but a missing parameter is an error.
+    pub fn required(&self, name: &'static str) -> Result<&str, ApiError> {
         self.value(name).ok_or(ApiError::missing(name))
     }
 
     /// The value of a parameter that is a finite number, if there is one.
-    pub(crate) fn decimal(&self, name: &str) -> Result<Option<f64>, ApiError> {
+    pub fn decimal(&self, name: &str) -> Result<Option<f64>, ApiError> {
         self.typed(name, parameters::decimal)
     }
 
     /// The value of a boolean parameter, if there is one.
-    pub(crate) fn boolean(&self, name: &str) -> Result<Option<bool>, ApiError> {
+    pub fn boolean(&self, name: &str) -> Result<Option<bool>, ApiError> {
         self.typed(name, parameters::boolean)
     }
 
@@ -97,7 +98,7 @@ impl Params {
 
 /// Parses `dataId#@#instanceId#@#group`. A data id may contain the separator, so only the last two
 /// split.
-pub(crate) fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId, ApiError> {
+pub fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId, ApiError> {
     let mut parts = text.rsplitn(3, "#@#");
     match (parts.next(), parts.next(), parts.next()) {
         (Some(group), Some(instance_id), Some(data_id)) if !data_id.trim().is_empty() => {
@@ -111,7 +112,7 @@ pub(crate) fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId,
 }
 
 /// Parses a connection id: `ip:port` or, as in SOFARegistry 6.x, `ip:port_sessionIp:port`.
-pub(crate) fn connection(name: &'static str, text: &str) -> Result<SocketAddr, ApiError> {
+pub fn connection(name: &'static str, text: &str) -> Result<SocketAddr, ApiError> {
     let client = text.split('_').next().unwrap_or_default();
     let parsed = client.parse::<SocketAddr>().map(canonical);
     parsed.map_err(|_| ApiError::Parameter {
@@ -121,12 +122,12 @@ pub(crate) fn connection(name: &'static str, text: &str) -> Result<SocketAddr, A
 }
 
 /// Converts an IPv4-mapped IPv6 address to IPv4.
-pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
+pub fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
 /// Parses an IP address.
-pub(crate) fn ip(name: &'static str, text: &str) -> Result<IpAddr, ApiError> {
+pub fn ip(name: &'static str, text: &str) -> Result<IpAddr, ApiError> {
     let parsed = text.trim().parse::<IpAddr>();
     parsed
         .map(|ip| ip.to_canonical())
@@ -137,7 +138,7 @@ pub(crate) fn ip(name: &'static str, text: &str) -> Result<IpAddr, ApiError> {
 }
 
 /// Parses IP addresses separated by semicolons or commas.
-pub(crate) fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, ApiError> {
+pub fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, ApiError> {
     let parts = text
         .split([';', ','])
         .filter(|part| !part.trim().is_empty());
@@ -147,7 +148,7 @@ pub(crate) fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, ApiErro
 
 /// Parses an application name. An empty name is an error, so that it cannot select all clients at
 /// an address by accident.
-pub(crate) fn app(name: &'static str, text: &str) -> Result<Name, ApiError> {
+pub fn app(name: &'static str, text: &str) -> Result<Name, ApiError> {
     let invalid = |why: String| Err(ApiError::Parameter { name, why });
     match text.trim() {
         "" => {
@@ -165,7 +166,7 @@ pub(crate) fn app(name: &'static str, text: &str) -> Result<Name, ApiError> {
 }
 
 /// Checks the limit on addresses per request.
-pub(crate) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, ApiError> {
+pub fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, ApiError> {
     let limit = limits::HTTP_ADDRESSES_MAX;
     if items.len() > limit {
         Err(ApiError::Parameter {
@@ -178,7 +179,7 @@ pub(crate) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, Ap
 }
 
 /// Parses the body as JSON.
-pub(crate) fn json_body(headers: &HeaderMap, body: &[u8]) -> Result<Value, ApiError> {
+pub fn json_body(headers: &HeaderMap, body: &[u8]) -> Result<Value, ApiError> {
     check_type(headers, super::reply::JSON)?;
     serde_json::from_slice(body).map_err(|error| ApiError::Body {
         why: format!("is not JSON: {error}"),

@@ -12,13 +12,17 @@ use serde::Serialize;
 
 use crate::config::redaction::{redact, redact_echo};
 
-pub(crate) const JSON: &str = "application/json";
-pub(crate) const TEXT: &str = "text/plain";
+/// The content type of JSON.
+pub const JSON: &str = "application/json";
+/// The content type of plain text.
+pub const TEXT: &str = "text/plain";
 
 /// The content types that a route can return, for checking the `Accept` header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Produces {
+pub enum Produces {
+    /// Only [`JSON`].
     Json,
+    /// Only [`TEXT`].
     Text,
     /// Text that is labelled as JSON, as in SOFARegistry 5.4.2, unless the client accepts only
     /// text.
@@ -40,62 +44,126 @@ impl Produces {
 
 /// The format of `Result` and `CommonResponse` in SOFARegistry 5.4.2.
 #[derive(Serialize)]
-pub(crate) struct CommonResponse<'a> {
-    pub(crate) success: bool,
-    pub(crate) message: Option<&'a str>,
+pub struct CommonResponse<'a> {
+    /// Whether the request succeeded.
+    pub success: bool,
+    /// The reason for a failure, or a note on the result.
+    pub message: Option<&'a str>,
 }
 
 /// The format of `GenericResponse` in SOFARegistry 6.x.
 #[derive(Serialize)]
-pub(crate) struct GenericResponse<'a, T> {
-    pub(crate) success: bool,
-    pub(crate) message: Option<&'a str>,
-    pub(crate) data: T,
+pub struct GenericResponse<'a, T> {
+    /// Whether the request succeeded.
+    pub success: bool,
+    /// The reason for a failure, or a note on the result.
+    pub message: Option<&'a str>,
+    /// The result.
+    pub data: T,
 }
 
 /// Why a request failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ApiError {
+pub enum ApiError {
+    /// No route of this port matches the path.
     #[error("no such path on this port: {path}")]
-    NotFound { path: String },
+    NotFound {
+        /// The requested path.
+        path: String,
+    },
+    /// The route exists, but the item that the request names does not.
     #[error("{why}")]
-    NoSuchItem { why: String },
+    NoSuchItem {
+        /// The message for the client.
+        why: String,
+    },
     /// The current state does not allow the change.
     #[error("{why}")]
-    Conflict { why: String },
+    Conflict {
+        /// The message for the client.
+        why: String,
+    },
+    /// The path does not support the method.
     #[error("method not allowed; allowed methods: {allow}")]
-    MethodNotAllowed { allow: String },
+    MethodNotAllowed {
+        /// The value of the `Allow` header.
+        allow: String,
+    },
+    /// The client accepts none of the route's content types.
     #[error("this path returns {}; change the Accept header", .available.join(" or "))]
-    NotAcceptable { available: &'static [&'static str] },
+    NotAcceptable {
+        /// The content types that the route can return.
+        available: &'static [&'static str],
+    },
+    /// The body has the wrong content type.
     #[error("the Content-Type must be {expected}")]
-    UnsupportedType { expected: &'static str },
+    UnsupportedType {
+        /// The content type that the route reads.
+        expected: &'static str,
+    },
+    /// A parameter is missing or invalid.
     #[error("parameter {name} {why}")]
-    Parameter { name: &'static str, why: String },
+    Parameter {
+        /// The parameter's name.
+        name: &'static str,
+        /// The rest of the message, such as "is missing".
+        why: String,
+    },
+    /// The request is invalid as a whole.
     #[error("{why}")]
-    Invalid { why: String },
+    Invalid {
+        /// The message for the client.
+        why: String,
+    },
+    /// The body is invalid.
     #[error("request body {why}")]
-    Body { why: String },
+    Body {
+        /// The rest of the message, after "request body".
+        why: String,
+    },
+    /// The credentials are missing or wrong.
     #[error("{why}")]
-    Unauthorized { why: &'static str },
+    Unauthorized {
+        /// The message for the client.
+        why: &'static str,
+    },
+    /// The caller may not make this request.
     #[error("{why}")]
-    Forbidden { why: &'static str },
+    Forbidden {
+        /// The message for the client.
+        why: &'static str,
+    },
+    /// The request names a host other than this node.
     #[error("{why}")]
-    Misdirected { why: &'static str },
+    Misdirected {
+        /// The message for the client.
+        why: &'static str,
+    },
+    /// The client's address has sent too many wrong secrets.
     #[error("too many failed authentication attempts from this address; try again in {} s", .wait.as_secs() + 1)]
-    TooManyAttempts { wait: Duration },
+    TooManyAttempts {
+        /// The time until the next attempt is allowed.
+        wait: Duration,
+    },
+    /// The node cannot serve the request at the moment.
     #[error("{why}")]
-    Unavailable { why: String },
+    Unavailable {
+        /// The message for the client.
+        why: String,
+    },
 }
 
 impl ApiError {
-    pub(crate) fn missing(name: &'static str) -> Self {
+    /// The error for a missing parameter.
+    pub fn missing(name: &'static str) -> Self {
         Self::Parameter {
             name,
             why: "is missing".into(),
         }
     }
 
-    pub(crate) fn status(&self) -> StatusCode {
+    /// The HTTP status of the response.
+    pub fn status(&self) -> StatusCode {
         match self {
             Self::NotFound { .. } | Self::NoSuchItem { .. } => StatusCode::NOT_FOUND,
             Self::Conflict { .. } => StatusCode::CONFLICT,
@@ -113,7 +181,8 @@ impl ApiError {
         }
     }
 
-    pub(crate) fn into_response(self) -> HttpResponse {
+    /// The JSON response, with credentials redacted and the headers that its status requires.
+    pub fn into_response(self) -> HttpResponse {
         let message = redact_echo(&self.to_string());
         let outcome = CommonResponse {
             success: false,
@@ -137,7 +206,7 @@ impl ApiError {
     }
 
     /// The response to an OPTIONS request: 204 with the allowed methods if the path exists.
-    pub(crate) fn into_options(self) -> HttpResponse {
+    pub fn into_options(self) -> HttpResponse {
         let path_exists = matches!(self, Self::MethodNotAllowed { .. });
         let mut response = self.into_response();
         if path_exists {
@@ -174,11 +243,12 @@ impl From<Interrupted> for ApiError {
 }
 
 /// A response with a complete body.
-pub(crate) fn typed(content_type: &'static str, body: impl Into<bytes::Bytes>) -> HttpResponse {
+pub fn typed(content_type: &'static str, body: impl Into<bytes::Bytes>) -> HttpResponse {
     typed_body(content_type, HttpBody::whole(body))
 }
 
-pub(crate) fn typed_body(content_type: &'static str, body: HttpBody) -> HttpResponse {
+/// A response whose body may be streamed.
+pub fn typed_body(content_type: &'static str, body: HttpBody) -> HttpResponse {
     let mut response = HttpResponse::new(body);
     response
         .headers_mut()
@@ -186,15 +256,18 @@ pub(crate) fn typed_body(content_type: &'static str, body: HttpBody) -> HttpResp
     response
 }
 
-pub(crate) fn text(body: impl Into<bytes::Bytes>) -> HttpResponse {
+/// A plain text response with status 200.
+pub fn text(body: impl Into<bytes::Bytes>) -> HttpResponse {
     typed(TEXT, body)
 }
 
-pub(crate) fn json(value: &impl Serialize) -> HttpResponse {
+/// A JSON response with status 200.
+pub fn json(value: &impl Serialize) -> HttpResponse {
     json_with(StatusCode::OK, value)
 }
 
-pub(crate) fn json_with(status: StatusCode, value: &impl Serialize) -> HttpResponse {
+/// A JSON response with the given status.
+pub fn json_with(status: StatusCode, value: &impl Serialize) -> HttpResponse {
     let body = serde_json::to_vec(value).expect("strings, numbers and lists always serialize");
     let mut response = typed(JSON, body);
     *response.status_mut() = status;
@@ -202,7 +275,7 @@ pub(crate) fn json_with(status: StatusCode, value: &impl Serialize) -> HttpRespo
 }
 
 /// `{"success":true,"message":null}`: the response to a successful change on the meta port.
-pub(crate) fn success() -> HttpResponse {
+pub fn success() -> HttpResponse {
     json(&CommonResponse {
         success: true,
         message: None,
@@ -210,7 +283,7 @@ pub(crate) fn success() -> HttpResponse {
 }
 
 /// The response to a valid but refused request: status 200, as in SOFARegistry, with the reason.
-pub(crate) fn refused(why: &str) -> HttpResponse {
+pub fn refused(why: &str) -> HttpResponse {
     let why = redact(why);
     let outcome = CommonResponse {
         success: false,
@@ -222,7 +295,7 @@ pub(crate) fn refused(why: &str) -> HttpResponse {
 /// The result of a change, attached to its response. A response without one means that the change
 /// was applied and affected no clients.
 #[derive(Clone)]
-pub(crate) enum ChangeResult {
+pub enum ChangeResult {
     /// Applied to this many connections and recovered publishers awaiting their client.
     Applied(u64),
     /// Refused for this reason.
@@ -231,21 +304,21 @@ pub(crate) enum ChangeResult {
 
 /// The ways in which a change left the registry more open, attached to its response.
 #[derive(Clone)]
-pub(crate) struct ChangeWarnings(pub(crate) Vec<String>);
+pub struct ChangeWarnings(pub Vec<String>);
 
 /// The service that a change concerned, attached to its response. The console returns to its page.
 #[derive(Clone)]
-pub(crate) struct ChangedService(pub(crate) DataInfoId);
+pub struct ChangedService(pub DataInfoId);
 
 /// Attaches the result for the audit log and the console. It is not sent to the client.
-pub(crate) fn with_result(mut response: HttpResponse, result: ChangeResult) -> HttpResponse {
+pub fn with_result(mut response: HttpResponse, result: ChangeResult) -> HttpResponse {
     response.extensions_mut().insert(result);
     response
 }
 
 /// Checks that the client accepts the route's content type. Without an `Accept` header it accepts
 /// all.
-pub(crate) fn check_accept(headers: &HeaderMap, produces: Produces) -> Result<(), ApiError> {
+pub fn check_accept(headers: &HeaderMap, produces: Produces) -> Result<(), ApiError> {
     let types = produces.types();
     let is_accepted = |header: &HeaderValue| {
         let text = header.to_str().unwrap_or("*/*");
@@ -263,7 +336,7 @@ pub(crate) fn check_accept(headers: &HeaderMap, produces: Produces) -> Result<()
 }
 
 /// Whether the client does not accept JSON.
-pub(crate) fn wants_text(headers: &HeaderMap) -> bool {
+pub fn wants_text(headers: &HeaderMap) -> bool {
     check_accept(headers, Produces::Json).is_err()
 }
 
@@ -284,7 +357,7 @@ fn range_covers(range: &str, media_type: &str) -> bool {
 }
 
 /// Checks the request's `Content-Type`. A request without one passes.
-pub(crate) fn check_type(headers: &HeaderMap, expected: &'static str) -> Result<(), ApiError> {
+pub fn check_type(headers: &HeaderMap, expected: &'static str) -> Result<(), ApiError> {
     let Some(given) = headers.get(CONTENT_TYPE) else {
         return Ok(());
     };

@@ -12,7 +12,7 @@ const UNIX_SECONDS_MIN: u64 = 1_000_000_000;
 const UNIX_MS_MIN: u64 = 100_000_000_000;
 
 /// Formats Unix milliseconds as in RFC 3339.
-pub(crate) fn utc(ms: u64) -> String {
+pub fn utc(ms: u64) -> String {
     let time = OffsetDateTime::from_unix_timestamp((ms / 1_000).cast_signed());
     let time = time.unwrap_or(OffsetDateTime::UNIX_EPOCH);
     let ((year, month, day), (hour, minute, second)) = (time.to_calendar_date(), time.to_hms());
@@ -21,7 +21,7 @@ pub(crate) fn utc(ms: u64) -> String {
 }
 
 /// Parses an age, a date with an optional time and offset, or a Unix time, into Unix milliseconds.
-pub(crate) fn parse_time(text: &str, now_ms: u64) -> Result<u64, &'static str> {
+pub fn parse_time(text: &str, now_ms: u64) -> Result<u64, &'static str> {
     let before_now = |ms: u128| now_ms.saturating_sub(u64::try_from(ms).unwrap_or(u64::MAX));
     match text.parse::<u64>() {
         Ok(seconds @ ..UNIX_SECONDS_MIN) => Ok(before_now(u128::from(seconds) * 1_000)),

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use crate::config::{Config, MaskedString};
 
 pub use error::Error;
-pub(crate) use response::AdminResponse;
+pub use response::AdminResponse;
 
 /// The timeout for connecting, sending and queries. The node may query its peers, which have three
 /// seconds.
@@ -24,7 +24,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The queries that scan the whole cluster, and may take as long as a change.
 const SCAN_PATHS: [&str; 3] = ["/api/services?", "/api/registrations", "/api/clients"];
 /// The address prefix that selects TLS.
-pub(crate) const HTTPS: &str = "https://";
+pub const HTTPS: &str = "https://";
 /// The path that every admin port serves without credentials.
 const LIVENESS_PATH: &str = "/livez";
 /// The largest body that is sent without a request that finds the right port first.
@@ -42,7 +42,7 @@ pub struct AdminClient {
     /// How to verify the node's certificate.
     pub trust: Option<TlsClientFiles>,
     /// Replaces the usual timeouts for connecting and for a response.
-    pub(crate) timeout: Option<Duration>,
+    pub timeout: Option<Duration>,
     /// Whether a request may move to the session port that the node names.
     follows_hints: bool,
     /// That port, once a request has moved there.
@@ -62,7 +62,7 @@ impl AdminClient {
     }
 
     /// A client without credentials.
-    pub(crate) fn anonymous(address: String, trust: Option<TlsClientFiles>) -> Self {
+    pub fn anonymous(address: String, trust: Option<TlsClientFiles>) -> Self {
         Self {
             address,
             token: None,
@@ -75,12 +75,12 @@ impl AdminClient {
     }
 
     /// The body of the response to a request whose body is JSON or empty. A refusal is an error.
-    pub(crate) fn request(&self, method: &str, path: &str, body: &str) -> Result<String, Error> {
+    pub fn request(&self, method: &str, path: &str, body: &str) -> Result<String, Error> {
         self.send(method, path, body)?.accept(self, path)
     }
 
     /// Like [`Self::request`], but the response must be JSON of the shape `T`.
-    pub(crate) fn request_json<T: DeserializeOwned>(
+    pub fn request_json<T: DeserializeOwned>(
         &self,
         method: &str,
         path: &str,
@@ -90,23 +90,18 @@ impl AdminClient {
     }
 
     /// Parses an accepted body. Another shape means that the peer is not a compatible node.
-    pub(crate) fn parse<T: DeserializeOwned>(&self, body: &str) -> Result<T, Error> {
+    pub fn parse<T: DeserializeOwned>(&self, body: &str) -> Result<T, Error> {
         serde_json::from_str(body).map_err(|error| self.unexpected(&error.to_string()))
     }
 
     /// The error for an accepted response that no node sends.
-    pub(crate) fn unexpected(&self, why: &str) -> Error {
+    pub fn unexpected(&self, why: &str) -> Error {
         Error::NotANode(self.address.clone(), error::quoted(why))
     }
 
     /// The whole response, for a caller that expects a status other than 200. If the port does not
     /// serve the path, the request goes to the node's session port, and so do all later ones.
-    pub(crate) fn send(
-        &self,
-        method: &str,
-        path: &str,
-        body: &str,
-    ) -> Result<AdminResponse, Error> {
+    pub fn send(&self, method: &str, path: &str, body: &str) -> Result<AdminResponse, Error> {
         if self.follows_hints && body.len() > UNANNOUNCED_BODY_BYTES_MAX {
             // The Nacos port would refuse the body before it looks at the path.
             self.send("GET", LIVENESS_PATH, "")?;
@@ -151,13 +146,13 @@ impl AdminClient {
     }
 
     /// Whether the node accepts a connection.
-    pub(crate) fn check_reachable(&self) -> Result<(), Error> {
+    pub fn check_reachable(&self) -> Result<(), Error> {
         let (host, port) = self.host_and_port()?;
         self.connect(host, port).map(drop)
     }
 
     /// Makes the next request start with another address of the host name.
-    pub(crate) fn skip_address(&mut self) {
+    pub fn skip_address(&mut self) {
         self.first_address = self.first_address.wrapping_add(1);
         self.session_port.take();
     }

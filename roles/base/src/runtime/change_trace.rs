@@ -38,11 +38,11 @@ pub(crate) fn set_sample_rate(services: u32) {
 }
 
 /// The engine observer that logs the traced changes of one core.
-pub(crate) struct ChangeTracer {
+pub struct ChangeTracer {
     core: CoreId,
     limiter: LogLimiter,
     /// Empty on a standalone node.
-    pub(crate) labels: NodeLabels,
+    pub labels: NodeLabels,
 }
 
 /// The optional log fields of one step.
@@ -81,7 +81,8 @@ impl Observer for ChangeTracer {
 }
 
 impl ChangeTracer {
-    pub(crate) fn new(core: CoreId) -> Self {
+    /// Creates the tracer of one core, with its own limit on log lines.
+    pub fn new(core: CoreId) -> Self {
         let limiter = LogLimiter::new(limits::CHANGE_TRACE_LINES_MAX, Duration::from_secs(1));
         Self {
             core,

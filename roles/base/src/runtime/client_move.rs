@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use rollcall_core::model::names::ConnectId;
 
 /// The Nacos address of a node as `host:port`. Without one, a client picks a node itself.
-pub(crate) type MoveTarget = Option<Arc<str>>;
+pub type MoveTarget = Option<Arc<str>>;
 
 /// A request to move clients to other nodes.
 #[derive(Clone, Debug)]
@@ -52,22 +52,24 @@ struct Tally {
 
 /// A client that reconnects when its connection closes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MovableClient {
-    pub(crate) id: ConnectId,
+pub struct MovableClient {
+    /// The client's connection.
+    pub id: ConnectId,
     /// When it connected.
-    pub(crate) stamp: u64,
-    pub(crate) peer: Option<SocketAddr>,
+    pub stamp: u64,
+    /// The client's address, if known.
+    pub peer: Option<SocketAddr>,
 }
 
 impl ClientMove {
     /// Moves the sum of these fractions, whatever the clients' protocol and age.
-    pub(crate) fn exactly(redirects: Vec<Redirect>) -> Self {
+    pub fn exactly(redirects: Vec<Redirect>) -> Self {
         let closed = redirects.iter().map(|it| it.fraction).sum();
         Self::part(redirects, closed, u64::MAX)
     }
 
     /// Redirects the clients that support it, and disconnects the fraction `closed` of the others.
-    pub(crate) fn part(redirects: Vec<Redirect>, closed: f64, before: u64) -> Self {
+    pub fn part(redirects: Vec<Redirect>, closed: f64, before: u64) -> Self {
         let tally = Mutex::new(Tally {
             owed: 0.0,
             redirected: vec![0; redirects.len()],
@@ -82,7 +84,7 @@ impl ClientMove {
 
     /// Selects among the movable clients of one core, which are given oldest first. `connections`
     /// also counts those that cannot move.
-    pub(crate) fn select(
+    pub fn select(
         &self,
         movable: &[MovableClient],
         connections: usize,

@@ -81,10 +81,7 @@ pub fn prepare(config: &mut Config) -> Result<(), HostError> {
 
 /// Selects the runtime and the transport for this many data cores, and warns about a slower
 /// fallback.
-pub(crate) fn select_runtime(
-    config: &NodeConfig,
-    cores: usize,
-) -> Result<RuntimeSelection, HostError> {
+pub fn select_runtime(config: &NodeConfig, cores: usize) -> Result<RuntimeSelection, HostError> {
     let preference = match (config.runtime, config.transport) {
         (RuntimeSetting::Epoll, _) => RuntimePreference::Epoll,
         (RuntimeSetting::IoUring, _) | (RuntimeSetting::Auto, TransportSetting::Ring) => {
@@ -117,7 +114,7 @@ pub(crate) fn select_runtime(
 
 /// The connection limit of each HTTP port. It shrinks with a low descriptor limit, to leave enough
 /// for clients and the journal.
-pub(crate) fn http_connections() -> usize {
+pub fn http_connections() -> usize {
     let descriptors = getrlimit(Resource::Nofile).current;
     usize::try_from(http_connections_of(descriptors.unwrap_or(u64::MAX)))
         .expect("the connection limit fits in usize")

@@ -18,11 +18,7 @@ const DECODED_MARKER: &str = "secret.decoded";
 
 /// Earlier releases took a byte order mark for a part of the cluster secret. A node that joined its
 /// cluster that way keeps that secret, or it would lose its peers and its access keys.
-pub(crate) fn keep_undecoded_secret(
-    config: &mut Config,
-    data: &Path,
-    is_member: bool,
-) -> io::Result<()> {
+pub fn keep_undecoded_secret(config: &mut Config, data: &Path, is_member: bool) -> io::Result<()> {
     let marker = data.join(DECODED_MARKER);
     let undecoded = config.cluster.undecoded_secret.take();
     if undecoded.is_none() || !config.cluster.is_enabled() || marker.exists() {
@@ -42,7 +38,7 @@ pub(crate) fn keep_undecoded_secret(
 
 /// Derives the root secret from the cluster's shared secret; `None` if the cluster has none. A
 /// standalone node generates its own, and fsyncs it before use.
-pub(crate) fn root_secret(cluster: &ClusterConfig, data: &Path) -> io::Result<Option<Secret>> {
+pub fn root_secret(cluster: &ClusterConfig, data: &Path) -> io::Result<Option<Secret>> {
     if cluster.is_enabled() {
         let secret = cluster.secret.as_ref();
         return Ok(secret.map(|secret| secret.hardened(cluster.name())));

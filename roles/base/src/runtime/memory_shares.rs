@@ -7,22 +7,22 @@ use crate::config::Config;
 
 /// The limit for each use, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MemoryShares {
+pub struct MemoryShares {
     /// The node's memory budget, for all cores together.
-    pub(crate) registered: usize,
+    pub registered: usize,
     /// The unsent output of one core's connections.
-    pub(crate) unsent: usize,
+    pub unsent: usize,
     /// The partially received frames of one core.
-    pub(crate) partial: usize,
+    pub partial: usize,
     /// The encoded lists that one core caches.
-    pub(crate) bodies: usize,
+    pub bodies: usize,
 }
 
 impl MemoryShares {
     /// `memory` is the host's memory, if it is known. Unless the configuration sets the budget, a
     /// single node's is a quarter of it. A cluster node's is half, because it also covers lists:
     /// owned, replicated, watched and encoded.
-    pub(crate) fn new(config: &Config, memory: Option<u64>, cores: usize) -> Self {
+    pub fn new(config: &Config, memory: Option<u64>, cores: usize) -> Self {
         let memory = usize::try_from(memory.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
         let of_core = |part: usize| memory / part / cores;
         let quarters = if config.cluster.is_enabled() { 2 } else { 1 };

@@ -1,6 +1,6 @@
 //! The messages between the executors of one process.
 
-pub(crate) mod catalog;
+pub mod catalog;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -34,7 +34,7 @@ use super::client_move::ClientMove;
 
 /// A message between two executors.
 #[derive(Debug)]
-pub(crate) enum MeshMessage {
+pub enum MeshMessage {
     /// Between data cores: a message from one session to another.
     Session(CoreMessage),
     /// Between data cores: a peer's message about a slot of the receiving core.
@@ -53,49 +53,58 @@ pub(crate) enum MeshMessage {
 
 /// A Nacos HTTP client's request for a list.
 #[derive(Debug)]
-pub(crate) struct NacosPoll {
-    pub(crate) grant: Grant,
+pub struct NacosPoll {
+    /// The permission to read the service.
+    pub grant: Grant,
     /// Where changes are pushed. The port is 0 if the client wants none.
-    pub(crate) udp_address: SocketAddr,
+    pub udp_address: SocketAddr,
     /// The address of this node that the client connected to.
-    pub(crate) local: SocketAddr,
-    pub(crate) filter: InstanceFilter,
+    pub local: SocketAddr,
+    /// Selects the instances of the list.
+    pub filter: InstanceFilter,
 }
 
 /// Takes a poll to the core that pushes to its client, and the list back. `reply` travels both
 /// ways, so that the waiting task is woken on its own core.
 #[derive(Debug)]
-pub(crate) enum PollMessage {
+pub enum PollMessage {
+    /// A poll on its way to the core that answers it.
     Request {
+        /// The core on which the client waits.
         from: CoreId,
+        /// What the client asks for.
         poll: NacosPoll,
+        /// Wakes the waiting task with the result.
         reply: oneshot::Sender<Result<Bytes, Refusal>>,
     },
+    /// The result on its way back.
     Response {
+        /// The encoded list, or why it is refused.
         list: Result<Bytes, Refusal>,
+        /// Wakes the waiting task with the result.
         reply: oneshot::Sender<Result<Bytes, Refusal>>,
     },
 }
 
 /// Matches a core's reply to the control executor's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Ticket(pub(crate) u64);
+pub struct Ticket(pub u64);
 
 /// The slot table and the peers that a core exchanges slot messages with.
 #[derive(Debug)]
-pub(crate) struct ClusterTopology {
+pub struct ClusterTopology {
     /// The slot table.
-    pub(crate) table: Arc<SlotTable>,
+    pub table: Arc<SlotTable>,
     /// The id, address and incarnation of each other node.
-    pub(crate) peers: Vec<(NodeId, Box<str>, u64)>,
+    pub peers: Vec<(NodeId, Box<str>, u64)>,
     /// The nodes that are in an orderly stop, which may include this one.
-    pub(crate) stopping: Vec<NodeId>,
+    pub stopping: Vec<NodeId>,
     /// This node's incarnation in the member list.
-    pub(crate) incarnation: u64,
+    pub incarnation: u64,
     /// The labels of all nodes, including this one.
-    pub(crate) labels: NodeLabels,
+    pub labels: NodeLabels,
     /// How long the publishers of a session node that is not listed any more stay.
-    pub(crate) grace: Duration,
+    pub grace: Duration,
 }
 
 /// `name (address)` of each node, for log messages.
@@ -103,7 +112,7 @@ pub(crate) type NodeLabels = Arc<BTreeMap<NodeId, String>>;
 
 /// A message from the control executor to a data core.
 #[derive(Debug)]
-pub(crate) enum ToCore {
+pub enum ToCore {
     /// Answer an admin query.
     Query(Ticket, Query),
     /// Apply a command to the admin settings.
@@ -135,21 +144,21 @@ pub(crate) enum ToCore {
 /// A Nacos HTTP request about an instance that is kept alive by heartbeats. It is forwarded to the
 /// node that tracks those heartbeats, so the field order is part of the peer protocol.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct ForwardedRequest {
+pub struct ForwardedRequest {
     /// The HTTP method.
-    pub(crate) method: String,
+    pub method: String,
     /// The end of the request path.
     #[serde(rename = "what")]
-    pub(crate) endpoint: String,
+    pub endpoint: String,
     /// The request parameters.
-    pub(crate) form: Form,
+    pub form: Form,
     /// The client's address.
-    pub(crate) peer: SocketAddr,
+    pub peer: SocketAddr,
 }
 
 /// A client request that a core cannot serve alone.
 #[derive(Debug)]
-pub(crate) enum ControlRequest {
+pub enum ControlRequest {
     /// List the names of all services in this service's group, across the cluster.
     Services(DataInfoId),
     /// Answer a Nacos tool or Prometheus.
@@ -176,7 +185,7 @@ pub(crate) enum ControlRequest {
 
 /// The response to the [`ControlRequest`] variant of the same name.
 #[derive(Debug)]
-pub(crate) enum ControlResponse {
+pub enum ControlResponse {
     /// Service names in sorted order, and whether each has publishers or was only created.
     Services(Vec<(String, bool)>),
     /// The JSON of the answer, or why there is none.
@@ -203,36 +212,42 @@ pub(crate) enum ControlResponse {
 
 /// A change of a stored value by a caller that is an operator, or may publish the service.
 #[derive(Debug)]
-pub(crate) struct StoreRequest {
-    pub(crate) caller: Caller,
+pub struct StoreRequest {
+    /// The client that requests the change.
+    pub caller: Caller,
     /// Whether the caller is on this node's host.
-    pub(crate) is_local: bool,
-    pub(crate) change: StoredChange,
+    pub is_local: bool,
+    /// The change to apply.
+    pub change: StoredChange,
 }
 
 /// A change of an override by a caller that is an operator, or may publish the service.
 #[derive(Debug)]
-pub(crate) struct OverrideRequest {
-    pub(crate) caller: Caller,
-    pub(crate) service: DataInfoId,
-    pub(crate) address: InstanceAddress,
-    pub(crate) change: OverrideChange,
+pub struct OverrideRequest {
+    /// The client that requests the change.
+    pub caller: Caller,
+    /// The service of the instance.
+    pub service: DataInfoId,
+    /// The address of the instance.
+    pub address: InstanceAddress,
+    /// The change to apply.
+    pub change: OverrideChange,
 }
 
 /// Which nodes can serve clients, as far as this node knows.
 #[derive(Debug)]
-pub(crate) struct NodeReadiness {
+pub struct NodeReadiness {
     /// Why this node is not ready, if it is not.
-    pub(crate) unready_reason: Option<String>,
+    pub unready_reason: Option<String>,
     /// Whether this node serves in degraded mode.
-    pub(crate) is_isolated: bool,
+    pub is_isolated: bool,
     /// The nodes that are known to be unready.
-    pub(crate) unready_peers: Vec<NodeId>,
+    pub unready_peers: Vec<NodeId>,
 }
 
 /// A message from a data core to the control executor.
 #[derive(Debug)]
-pub(crate) enum ToControl {
+pub enum ToControl {
     /// The answer to an admin query.
     QueryResponse(Ticket, QueryResult),
     /// A command was executed. The number counts the affected connections, plus the affected

@@ -17,7 +17,7 @@ const LOGGED_CHARS_MAX: usize = 400;
 
 /// The throttle of wrong secrets, and the counters and log limits of refusals.
 #[derive(Debug, Default)]
-pub(crate) struct NodeGuard {
+pub struct NodeGuard {
     throttle: Mutex<Throttle>,
     /// One for each protocol, so that a flood on one does not silence the others.
     limiters: [Mutex<RefusalLimiter>; Protocol::ALL.len()],
@@ -31,7 +31,7 @@ impl NodeGuard {
     }
 
     /// Checks the credential of one request. Returns `None` if it is wrong or has expired.
-    pub(crate) fn authenticate(
+    pub fn authenticate(
         &self,
         guard: &Guard,
         address: IpAddr,
@@ -48,7 +48,7 @@ impl NodeGuard {
 
     /// Checks a credential that a connection presents, and makes its key the connection's
     /// principal. Otherwise the connection keeps the principal that it has.
-    pub(crate) fn authenticate_connection(
+    pub fn authenticate_connection(
         &self,
         guard: &Guard,
         identity: &mut ConnectionIdentity,
@@ -72,7 +72,7 @@ impl NodeGuard {
     }
 
     /// Counts a refusal and logs it, with a rate limit.
-    pub(crate) fn refuse(&self, protocol: Protocol, peer: SocketAddr, refusal: &Refusal) {
+    pub fn refuse(&self, protocol: Protocol, peer: SocketAddr, refusal: &Refusal) {
         self.count(protocol, refusal.kind);
         let kind = refusal.kind.as_str();
         let Some(suppressed) = self.should_log(protocol, peer.ip(), "", kind) else {
@@ -95,12 +95,12 @@ impl NodeGuard {
     }
 
     /// Counts a refusal that the caller logs with its own fields.
-    pub(crate) fn count(&self, protocol: Protocol, kind: RefusalKind) {
+    pub fn count(&self, protocol: Protocol, kind: RefusalKind) {
         self.counts[protocol as usize][kind as usize].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns the number of suppressed similar lines if this one may be logged.
-    pub(crate) fn should_log(
+    pub fn should_log(
         &self,
         protocol: Protocol,
         address: IpAddr,
@@ -111,7 +111,7 @@ impl NodeGuard {
     }
 
     /// The number of refusals of each protocol and kind.
-    pub(crate) fn counts(&self) -> impl Iterator<Item = (Protocol, RefusalKind, u64)> {
+    pub fn counts(&self) -> impl Iterator<Item = (Protocol, RefusalKind, u64)> {
         let by_protocol = Protocol::ALL.into_iter().zip(&self.counts);
         by_protocol.flat_map(|(protocol, counts)| {
             let by_kind = RefusalKind::ALL.into_iter().zip(counts);

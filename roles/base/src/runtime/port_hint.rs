@@ -13,7 +13,7 @@ const SEPARATOR: &str = "; process=";
 
 /// The value of the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PortHint {
+pub struct PortHint {
     pub(crate) port: u16,
     /// A random number, by which a command verifies that both ports belong to one process.
     process: u64,
@@ -21,7 +21,7 @@ pub(crate) struct PortHint {
 
 impl PortHint {
     /// Adds the header to a response of this process.
-    pub(crate) fn add(response: &mut HttpResponse, port: u16) {
+    pub fn add(response: &mut HttpResponse, port: u16) {
         static PROCESS: LazyLock<u64> = LazyLock::new(random);
         if let Ok(value) = HeaderValue::try_from(format!("{port}{SEPARATOR}{}", *PROCESS)) {
             response.headers_mut().insert(HEADER, value);

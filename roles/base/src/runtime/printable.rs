@@ -30,7 +30,7 @@ impl<W: Write> Write for EscapingWriter<W> {
 }
 
 /// Escapes control characters, so that the text stays on one line and cannot drive the terminal.
-pub(crate) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     let mut writer = EscapingWriter(String::with_capacity(text.len()));
     // Writing to a string cannot fail.
     let _ = writer.write_str(text);
@@ -38,7 +38,7 @@ pub(crate) fn printable(text: &str) -> String {
 }
 
 /// The same JSON value on one line and without control characters. `json` must be valid.
-pub(crate) fn printable_json(json: &str) -> String {
+pub fn printable_json(json: &str) -> String {
     let mut printable = String::with_capacity(json.len());
     for letter in json.trim_end().chars() {
         match letter {

@@ -7,15 +7,16 @@ use std::fmt;
 
 /// Identifies the program that a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Release<'a> {
-    pub(crate) version: &'a str,
+pub struct Release<'a> {
+    /// The semantic version, such as `0.2.0`.
+    pub version: &'a str,
     /// The abbreviated hash, if the build knows it.
-    pub(crate) commit: Option<&'a str>,
+    pub commit: Option<&'a str>,
 }
 
 impl<'a> Release<'a> {
     /// Reads the form that `Display` writes.
-    pub(crate) fn parse(text: &'a str) -> Self {
+    pub fn parse(text: &'a str) -> Self {
         let (version, commit) = text.split_once('+').unzip();
         Self {
             version: version.unwrap_or(text),

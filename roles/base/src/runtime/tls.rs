@@ -19,14 +19,14 @@ const DAY: u64 = 24 * 60 * 60;
 
 /// The node's credentials and the TLS mode of each port.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeTls {
+pub struct NodeTls {
     credentials: Option<Arc<TlsCredentials>>,
     config: TlsConfig,
 }
 
 impl NodeTls {
     /// Reads the files that the configuration names.
-    pub(crate) fn read(config: &TlsConfig) -> Result<Self, TlsFileError> {
+    pub fn read(config: &TlsConfig) -> Result<Self, TlsFileError> {
         let credentials = config.files().map(TlsCredentials::read).transpose()?;
         Ok(Self {
             credentials,
@@ -35,27 +35,27 @@ impl NodeTls {
     }
 
     /// TLS for Bolt clients.
-    pub(crate) fn bolt(&self) -> Option<PortTls> {
+    pub fn bolt(&self) -> Option<PortTls> {
         self.port(AlpnProtocol::Bolt, self.config.bolt)
     }
 
     /// TLS for discovery, the admin API and metrics.
-    pub(crate) fn http(&self) -> Option<PortTls> {
+    pub fn http(&self) -> Option<PortTls> {
         self.port(AlpnProtocol::Http, self.config.http)
     }
 
     /// TLS for Nacos gRPC clients.
-    pub(crate) fn nacos_grpc(&self) -> Option<PortTls> {
+    pub fn nacos_grpc(&self) -> Option<PortTls> {
         self.port(AlpnProtocol::Grpc, self.config.nacos)
     }
 
     /// TLS for Nacos HTTP clients.
-    pub(crate) fn nacos_http(&self) -> Option<PortTls> {
+    pub fn nacos_http(&self) -> Option<PortTls> {
         self.port(AlpnProtocol::Http, self.config.nacos)
     }
 
     /// TLS for peer links.
-    pub(crate) fn links(&self) -> Option<LinkTls> {
+    pub fn links(&self) -> Option<LinkTls> {
         let credentials = Arc::clone(self.credentials.as_ref()?);
         (self.config.links != TlsMode::Off).then_some(LinkTls {
             credentials,
@@ -73,13 +73,13 @@ impl NodeTls {
     }
 
     /// The certificate's expiry in milliseconds since the Unix epoch, if there is a certificate.
-    pub(crate) fn expires_at_ms(&self) -> Option<u64> {
+    pub fn expires_at_ms(&self) -> Option<u64> {
         let credentials = self.credentials.as_ref()?;
         Some(credentials.expires_ms())
     }
 
     /// A warning if the certificate has expired or expires soon.
-    pub(crate) fn expiry_warning(&self) -> Option<String> {
+    pub fn expiry_warning(&self) -> Option<String> {
         let left_ms = self.expires_at_ms()?.saturating_sub(Clock::now().wall_ms);
         let days = Duration::from_millis(left_ms).as_secs() / DAY;
         let when = match left_ms {
@@ -93,7 +93,7 @@ impl NodeTls {
     }
 
     /// Reloads the files. Existing connections are not affected.
-    pub(crate) fn reload(&self) {
+    pub fn reload(&self) {
         let Some(credentials) = &self.credentials else {
             return;
         };
@@ -106,7 +106,7 @@ impl NodeTls {
     }
 
     /// Reloads the files when they change, and logs expiry warnings. Runs until the node stops.
-    pub(crate) async fn watch(self: Rc<Self>) {
+    pub async fn watch(self: Rc<Self>) {
         let Some(credentials) = &self.credentials else {
             return;
         };

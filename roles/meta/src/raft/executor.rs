@@ -31,7 +31,7 @@ use super::node::{JOIN_TIMEOUT, RaftSetup};
 use super::status::RaftStatus;
 use super::storage::RaftDirectory;
 use super::timings::RaftTimings;
-use crate::meta::dialer::MetaDialer;
+use crate::dialer::MetaDialer;
 
 /// The link topic of the requests between meta nodes.
 const RAFT: LinkTopic = LinkTopic(1);
@@ -44,23 +44,26 @@ const MAILBOX_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The configuration of the Raft thread.
 #[derive(Clone)]
-pub(crate) struct RaftOptions {
-    pub(crate) local: Arc<LinkEndpoint>,
+pub struct RaftOptions {
+    /// This node's end of the links to its peers.
+    pub local: Arc<LinkEndpoint>,
     /// The directory of the Raft file.
-    pub(crate) directory: PathBuf,
-    pub(crate) charter: BootstrapConfig,
-    pub(crate) timings: RaftTimings,
+    pub directory: PathBuf,
+    /// The cluster name and the meta nodes that this node was started with.
+    pub charter: BootstrapConfig,
+    /// The heartbeat interval and the timeouts.
+    pub timings: RaftTimings,
     /// This node's address in the list of meta nodes.
-    pub(crate) address: String,
+    pub address: String,
     /// The addresses of the other meta nodes.
-    pub(crate) others: Vec<String>,
+    pub others: Vec<String>,
     /// A dedicated CPU, if one is spare.
-    pub(crate) cpu: Option<usize>,
+    pub cpu: Option<usize>,
 }
 
 impl RaftOptions {
     /// The options for joining `others` as an additional meta node.
-    pub(crate) fn joining(&self, others: Vec<String>) -> Self {
+    pub fn joining(&self, others: Vec<String>) -> Self {
         let all = others.iter().chain([&self.address]);
         Self {
             charter: BootstrapConfig::new(&self.charter.name, all),
@@ -86,7 +89,7 @@ enum RaftCommand {
 /// While the disk does not work, the handle reports no leader, fails all proposals, and has the cause in its status. Events continue after
 /// the last delivered index when Raft resumes.
 #[derive(Clone)]
-pub(crate) struct RaftHandle {
+pub struct RaftHandle {
     commands: Mailbox<RaftCommand>,
     events: Mailbox<ConsensusEvent>,
     health: Arc<Mutex<Option<RaftStatus>>>,
@@ -94,7 +97,7 @@ pub(crate) struct RaftHandle {
 
 impl RaftHandle {
     /// Starts the thread. `ready` receives the result of opening the Raft file.
-    pub(crate) fn start(
+    pub fn start(
         options: RaftOptions,
         ready: SyncSender<Result<(), String>>,
     ) -> io::Result<(Self, RunningCore)> {
@@ -110,36 +113,32 @@ impl RaftHandle {
     }
 
     /// Proposes a command. Returns the proposal as an error if too many are pending.
-    pub(crate) fn propose(
-        &self,
-        proposal: ProposalId,
-        command: ClusterCommand,
-    ) -> Result<(), ProposalId> {
+    pub fn propose(&self, proposal: ProposalId, command: ClusterCommand) -> Result<(), ProposalId> {
         let raft_command = RaftCommand::Propose(proposal, command);
         self.commands.put(raft_command).map_err(|_| proposal)
     }
 
     /// Waits for the next events, in order. Only one task may call this.
-    pub(crate) async fn next(&self) -> impl Iterator<Item = ConsensusEvent> {
+    pub async fn next(&self) -> impl Iterator<Item = ConsensusEvent> {
         self.events.next().await.into_iter()
     }
 
     /// The most recently published status.
-    pub(crate) fn health(&self) -> Option<RaftStatus> {
+    pub fn health(&self) -> Option<RaftStatus> {
         let health = self.health.lock();
         health.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Removes a node from the voters. If it is this node, the thread exits and the Raft file is
     /// deleted.
-    pub(crate) async fn remove_voter(&self, node: NodeId) -> Result<(), String> {
+    pub async fn remove_voter(&self, node: NodeId) -> Result<(), String> {
         self.request(|answer| RaftCommand::RemoveVoter(node, answer))
             .await
     }
 
     /// Recovers the cluster from this node's state, after a majority of the meta nodes is
     /// permanently lost.
-    pub(crate) async fn recover(&self) -> Result<RecoveryPoint, String> {
+    pub async fn recover(&self) -> Result<RecoveryPoint, String> {
         self.request(RaftCommand::Recover).await
     }
 
@@ -155,12 +154,12 @@ impl RaftHandle {
     }
 
     /// Whether both handles refer to the same thread.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
+    pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.health, &other.health)
     }
 
     /// Requests a graceful stop.
-    pub(crate) fn stop(&self) {
+    pub fn stop(&self) {
         // The mailbox has one more slot than there can be proposals.
         let _ = self.commands.put(RaftCommand::Stop);
     }

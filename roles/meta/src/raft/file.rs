@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::{RaftRecordError, decode_record, encode_record};
 use super::types::{LogEntry, LogId, RaftSnapshotMeta, Vote};
-use crate::meta::database::{
+use crate::database::{
     DatabaseSpec, METADATA, OpenError, begin_write, decode, encode, read_metadata, set_format,
 };
 
@@ -63,7 +63,7 @@ struct StoredSnapshotInfo {
 
 /// The open Raft file.
 #[derive(Debug)]
-pub(crate) struct RaftFile {
+pub struct RaftFile {
     path: PathBuf,
     database: Database,
 }
@@ -97,7 +97,7 @@ fn invalid_record(what: impl fmt::Display) -> impl FnOnce(RaftRecordError) -> Ra
 
 impl RaftFile {
     /// Opens or creates the file of this node and verifies all its content.
-    pub(crate) fn open(directory: &Path, node: u64) -> Result<Self, OpenError> {
+    pub fn open(directory: &Path, node: u64) -> Result<Self, OpenError> {
         let owner = directory.join(OWNER_FILE);
         let failed = |error: io::Error| OpenError::File(owner.clone(), error.into());
         let mark = format!("{node:016x}\n");
@@ -383,12 +383,12 @@ impl RaftFile {
     }
 
     /// Whether the directory belongs to a meta node.
-    pub(crate) fn exists_in(directory: &Path) -> bool {
+    pub fn exists_in(directory: &Path) -> bool {
         directory.join(OWNER_FILE).exists()
     }
 
     /// Whether the directory has no Raft state at all, so that a start creates an empty one.
-    pub(crate) fn is_absent_from(directory: &Path) -> bool {
+    pub fn is_absent_from(directory: &Path) -> bool {
         // A file that cannot be examined is not absent.
         let is_absent = |name| matches!(directory.join(name).try_exists(), Ok(false));
         [OWNER_FILE, SPEC.file].into_iter().all(is_absent)

@@ -12,7 +12,7 @@ use super::file::{RaftFile, RaftFileError};
 use super::network::RaftPeers;
 use super::node::RaftNode;
 use super::state_machine::AppliedState;
-use crate::meta::database::encode;
+use crate::database::encode;
 
 /// The point from which a recovered cluster continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -27,7 +27,7 @@ use super::acknowledgements::Acknowledgements;
 use super::timings::{RPC_TIMEOUT_MAX, RaftTimings};
 use super::types::{Instant, LogId, RaftSnapshotMeta, Runtime, Snapshot, TypeConfig, Vote};
 use super::validation::{decode_reply, variant_of};
-use crate::meta::database::encode;
+use crate::database::encode;
 
 /// The pause after a node was unreachable. openraft's default of 500 ms is longer than an election.
 const BACK_OFF: Duration = Duration::from_millis(50);

@@ -34,7 +34,7 @@ use super::succession::MemberNames;
 use super::timings::RaftTimings;
 use super::types::{Instant, LogId, Runtime, TypeConfig, Vote};
 use super::validation::Recipient;
-use crate::meta::database::{decode, encode};
+use crate::database::{decode, encode};
 
 /// How long a membership change may take, including a snapshot for the new member.
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(60);

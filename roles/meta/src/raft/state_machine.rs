@@ -19,7 +19,7 @@ use super::succession::MemberNames;
 use super::types::{
     Instant, LogEntry, LogId, Membership, RaftSnapshotMeta, Snapshot, StorageError, TypeConfig,
 };
-use crate::meta::database::{decode, encode};
+use crate::database::{decode, encode};
 
 /// The applied state, with its last log id and membership.
 #[derive(Clone, Debug, Default)]

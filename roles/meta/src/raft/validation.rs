@@ -8,7 +8,7 @@ use openraft::{BasicNode, EntryPayload, LogIdOptionExt, Membership};
 
 use super::network::{ChunkResponse, RaftRequest, RaftResponse, RaftSnapshotChunk};
 use super::types::{LogId, TypeConfig, Vote};
-use crate::meta::database::decode;
+use crate::database::decode;
 
 /// Upper bound for terms and log indexes, far enough from `u64::MAX` that openraft can add to them.
 const NUMBER_MAX: u64 = 1 << 62;

@@ -10,7 +10,7 @@ use redb::{
 };
 use rollcall_core::meta::config::{ConfigChange, ConfigEntry, ConfigStore};
 
-use crate::meta::database::{decode, encode};
+use crate::database::{decode, encode};
 
 /// Created by the first entry.
 const CONFIGS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("configs");

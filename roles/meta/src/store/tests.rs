@@ -14,8 +14,8 @@ use rollcall_core::model::names::DataInfoId;
 use tempfile::TempDir;
 
 use super::*;
-use crate::meta::database::FORMAT_KEY;
-use crate::meta::database::tests::SmallFileSystem;
+use crate::database::FORMAT_KEY;
+use crate::database::tests::SmallFileSystem;
 
 fn put(name: &str, version: i64, value: &str) -> MetaCommand {
     MetaCommand::Put {
@@ -223,7 +223,7 @@ fn format_1_is_read() {
 
 #[test]
 fn a_recorded_file_of_format_1_is_upgraded() {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/data");
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/data");
     for folder in ["stopped", "killed"] {
         let directory = directory();
         fs::copy(

@@ -8,11 +8,11 @@ const NAMED_MAX: usize = 16;
 
 /// The addresses that may send a `CancelAddressRequest`.
 #[derive(Clone, Debug)]
-pub(crate) struct CancelPolicy {
+pub struct CancelPolicy {
     /// Whether loopback addresses are allowed.
-    pub(crate) loopback: bool,
+    pub loopback: bool,
     /// The configured addresses.
-    pub(crate) others: Arc<[IpAddr]>,
+    pub others: Arc<[IpAddr]>,
 }
 
 impl Default for CancelPolicy {
@@ -31,7 +31,7 @@ impl CancelPolicy {
     }
 
     /// Logs the clients that a request took offline on this core.
-    pub(crate) fn log_taken_offline(clients: &[SocketAddr]) {
+    pub fn log_taken_offline(clients: &[SocketAddr]) {
         let (affected, addresses) = (clients.len(), &clients[..clients.len().min(NAMED_MAX)]);
         let addresses: Vec<_> = addresses.iter().map(SocketAddr::to_string).collect();
         tracing::info!(

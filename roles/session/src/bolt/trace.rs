@@ -16,7 +16,7 @@ use rollcall_io::clock::Clock;
 
 /// Traces the Bolt requests of one core.
 #[derive(Debug, Default)]
-pub(crate) struct CallTracer {
+pub struct CallTracer {
     unanswered: BTreeMap<(ConnectId, u32), TracedRequest>,
 }
 
@@ -56,7 +56,7 @@ impl CallTracer {
 
     /// Traces the responses among the effects of one turn.
     #[inline]
-    pub(crate) fn on_effects(&mut self, effects: &[ClientEffect]) {
+    pub fn on_effects(&mut self, effects: &[ClientEffect]) {
         if !self.unanswered.is_empty() {
             self.trace_responses(effects);
         }

@@ -4,26 +4,26 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hyper::{Method, StatusCode};
+use rollcall_base::http::browser::is_from_browser;
+use rollcall_base::runtime::node_guard::NodeGuard;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
 use rollcall_core::model::names::{DataInfoId, OwnerTag};
 use rollcall_io::http::RequestHead;
 
-use crate::http::browser::is_from_browser;
-use crate::runtime::node_guard::NodeGuard;
-use crate::session::permissions::SharedGuard;
+use crate::permissions::SharedGuard;
 
 use super::Gateway;
 use super::http_error::HttpError;
 
 impl Gateway {
     /// The guard of this core, which its Bolt front end shares.
-    pub(crate) fn guard(&self) -> &SharedGuard {
+    pub fn guard(&self) -> &SharedGuard {
         &self.guard
     }
 
     /// The throttle and the refusal counters of the node.
-    pub(crate) fn node_guard(&self) -> &Arc<NodeGuard> {
+    pub fn node_guard(&self) -> &Arc<NodeGuard> {
         &self.access.node_guard
     }
 

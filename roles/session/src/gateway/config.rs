@@ -7,6 +7,7 @@ mod listeners;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
+use rollcall_base::runtime::messages::{ControlRequest, ControlResponse};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::config::{self, ConfigOutcome, ConfigSearch};
 use rollcall_core::gateway::{Caller, ConfigGrant, Refusal, RefusalKind};
@@ -16,8 +17,6 @@ use rollcall_core::protocol::nacos::config::{ConfigName, ConfigPublish};
 use rollcall_core::protocol::nacos::request::ServicePage;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-
-use crate::runtime::messages::{ControlRequest, ControlResponse};
 
 use super::Gateway;
 use super::control::no_response;
@@ -71,7 +70,7 @@ impl Gateway {
 
     /// Installs the entries after a write of the keys `written`, or after a snapshot if that is
     /// `None`, and notifies their listeners.
-    pub(crate) fn set_configs(&self, store: &ConfigStore, written: Option<&[ConfigKey]>) {
+    pub fn set_configs(&self, store: &ConfigStore, written: Option<&[ConfigKey]>) {
         self.configs.store.replace(store.clone());
         self.update_listeners(|table| match written {
             Some(keys) => keys.iter().for_each(|key| table.on_change(key, store)),

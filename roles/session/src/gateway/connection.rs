@@ -51,15 +51,30 @@ impl Endpoints {
 
 /// An event of a gateway connection. The worker passes these to the session in order.
 #[derive(Debug)]
-pub(crate) enum GatewayEvent {
+pub enum GatewayEvent {
     /// The client connected.
-    Opened { peer: SocketAddr, local: SocketAddr },
+    Opened {
+        /// The client's address.
+        peer: SocketAddr,
+        /// The address at which the client reached this node.
+        local: SocketAddr,
+    },
     /// The client sent a request.
-    Request { number: u32, request: ClientRequest },
+    Request {
+        /// Matches the response to the request.
+        number: u32,
+        /// The decoded request.
+        request: ClientRequest,
+    },
     /// The cause of the registration that follows.
     Cause(DataInfoId, CauseHint),
     /// The client acknowledged a push.
-    Acknowledged { number: u32, is_accepted: bool },
+    Acknowledged {
+        /// Identifies the push.
+        number: u32,
+        /// Whether the client reported success.
+        is_accepted: bool,
+    },
     /// A push was written to the socket.
     Sent(u32),
     /// The connection has room for more pushes.
@@ -68,8 +83,8 @@ pub(crate) enum GatewayEvent {
     Closed(SocketEndedBy),
 }
 
-pub(crate) struct GatewayConnection {
-    pub(crate) id: ConnectId,
+pub struct GatewayConnection {
+    pub id: ConnectId,
     pub(crate) peer: SocketAddr,
     /// The unique connection id that is reported to the client.
     pub(crate) name: String,

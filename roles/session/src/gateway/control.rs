@@ -6,12 +6,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 
 use futures_channel::oneshot;
+use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, ToControl};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::model::names::CoreId;
 use rollcall_io::executor::WakeHandle;
-
-use crate::runtime::messages::{ControlRequest, ControlResponse, ToControl};
 
 use super::permit::{RequestPermit, RequestQueue};
 
@@ -19,7 +18,7 @@ use super::permit::{RequestPermit, RequestQueue};
 const NO_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// Queues messages for the control executor and matches its responses to the waiting requests.
-pub(crate) struct ControlClient {
+pub struct ControlClient {
     core: CoreId,
     wake_handle: WakeHandle,
     /// The requests that await a response, by request number.
@@ -58,12 +57,12 @@ impl ControlClient {
     }
 
     /// Takes the messages that the worker must send to the control executor.
-    pub(crate) fn take_outgoing(&self) -> Vec<ToControl> {
+    pub fn take_outgoing(&self) -> Vec<ToControl> {
         self.outgoing.take()
     }
 
     /// Completes request `number` with the control executor's response.
-    pub(crate) fn on_response(&self, number: u32, response: Option<ControlResponse>) {
+    pub fn on_response(&self, number: u32, response: Option<ControlResponse>) {
         let waiting = self.pending.borrow_mut().remove(&number);
         if let Some(waiting) = waiting {
             // The caller may have stopped waiting.

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use rollcall_base::http::access::{bearer, is_operator_certificate};
+use rollcall_base::http::browser::is_from_browser;
 use rollcall_core::auth::AdminRole;
 use rollcall_core::gateway::{Caller, Credential, Principal, Protocol, Refusal, RefusalKind};
 use rollcall_core::protocol::nacos::Form;
@@ -10,9 +12,6 @@ use rollcall_core::protocol::nacos::credentials::{OPEN_TOKEN, PresentedCredentia
 use rollcall_io::clock::Clock;
 use rollcall_io::http::RequestHead;
 use rollcall_io::tls::PeerCertificate;
-
-use crate::http::access::{bearer, is_operator_certificate};
-use crate::http::browser::is_from_browser;
 
 use super::Gateway;
 use super::connection::GatewayConnection;

@@ -1,9 +1,8 @@
 //! The history of one service for a client that may subscribe to it.
 
+use rollcall_base::runtime::messages::{ControlRequest, ControlResponse};
 use rollcall_core::gateway::{Grant, Refusal, RefusalKind};
 use rollcall_core::history::HistoryFilter;
-
-use crate::runtime::messages::{ControlRequest, ControlResponse};
 
 use super::Gateway;
 use super::control::no_response;

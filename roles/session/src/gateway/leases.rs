@@ -32,8 +32,10 @@ use super::requests::{RegistrationError, accepted};
 type LeaseResult = Result<LeaseReply, Refusal>;
 
 /// Where a lease message goes.
-pub(crate) enum LeaseRoute {
+pub enum LeaseRoute {
+    /// A core of this node.
     Core(CoreId),
+    /// Another node.
     Node(NodeId),
 }
 
@@ -103,12 +105,12 @@ impl Gateway {
     }
 
     /// Passes an event to the lease machine.
-    pub(crate) fn on_lease_event(self: &Rc<Self>, event: LeaseEvent) {
+    pub fn on_lease_event(self: &Rc<Self>, event: LeaseEvent) {
         self.run_leases(|machine, out| machine.handle(Clock::now(), event, out));
     }
 
     /// Ends the leases that the current access keys do not allow.
-    pub(crate) fn end_denied_leases(self: &Rc<Self>) {
+    pub fn end_denied_leases(self: &Rc<Self>) {
         self.run_leases(|machine, out| {
             machine.retain(
                 |holder, service| self.authorize(holder, Permission::Publish, service).is_ok(),
@@ -131,7 +133,7 @@ impl Gateway {
     }
 
     /// Takes the messages that the worker must send.
-    pub(crate) fn take_lease_messages(&self) -> Vec<(LeaseRoute, Box<LeaseMessage>)> {
+    pub fn take_lease_messages(&self) -> Vec<(LeaseRoute, Box<LeaseMessage>)> {
         self.leases.needs_turn.set(false);
         self.leases.outgoing.take()
     }

@@ -1,13 +1,12 @@
 //! Instance overrides for the client protocols. The control executor carries them out, because they
 //! need the owner of the service and the admin settings.
 
+use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, OverrideRequest};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
 use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
-
-use crate::runtime::messages::{ControlRequest, ControlResponse, OverrideRequest};
 
 use super::Gateway;
 use super::control::no_response;

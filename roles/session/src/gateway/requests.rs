@@ -4,6 +4,7 @@
 use std::rc::Rc;
 
 use futures_channel::oneshot;
+use rollcall_base::runtime::messages::{ControlRequest, ControlResponse};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{
     Grant, HeldRegistration, ListFormat, Refusal, RefusalKind, check_name,
@@ -17,8 +18,6 @@ use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::{ClientResponse, RegistrationKind};
 use rollcall_core::session::{RefusalReason, RefusedRegistration};
 use rollcall_io::clock::Clock;
-
-use crate::runtime::messages::{ControlRequest, ControlResponse};
 
 use super::Gateway;
 use super::connection::{GatewayConnection, GatewayEvent};

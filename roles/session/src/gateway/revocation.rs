@@ -15,7 +15,7 @@ use super::connection::GatewayConnection;
 impl Gateway {
     /// Loads the access keys, and ends the registrations and subscriptions that they no longer
     /// allow. Returns `None` if the keys have not changed.
-    pub(crate) fn reload_keys(&self, settings: &MetaState) -> Option<KeyChange> {
+    pub fn reload_keys(&self, settings: &MetaState) -> Option<KeyChange> {
         let after = self.guard.borrow().reloaded(settings)?;
         let before = self.guard.replace(after.clone());
         self.keys_version.update(|version| version + 1);
@@ -29,7 +29,7 @@ impl Gateway {
     }
 
     /// The connections that are not closing.
-    pub(crate) fn live_connections(&self) -> BTreeSet<ConnectId> {
+    pub fn live_connections(&self) -> BTreeSet<ConnectId> {
         let connections = self.connections.borrow();
         let live = connections.iter().filter(|(_, it)| !it.outbox.is_closed());
         live.map(|(_, it)| it.id).collect()

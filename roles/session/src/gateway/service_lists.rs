@@ -9,15 +9,16 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use futures_channel::oneshot;
+use rollcall_base::runtime::messages::catalog::{
+    CatalogBody, CatalogQuery, CatalogRequest, ToolError,
+};
+use rollcall_base::runtime::messages::{ControlRequest, ControlResponse};
 use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind, check_service};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::NacosService;
 use rollcall_core::protocol::nacos::tools::ToolApi;
 use rollcall_io::executor::rt;
-
-use crate::runtime::messages::catalog::{CatalogBody, CatalogQuery, CatalogRequest, ToolError};
-use crate::runtime::messages::{ControlRequest, ControlResponse};
 
 use super::Gateway;
 use super::control::no_response;

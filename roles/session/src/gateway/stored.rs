@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_base::runtime::messages::{ClusterTopology, ControlRequest, ControlResponse};
 use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::Grant;
 use rollcall_core::gateway::probes::{ProbeNetworks, ProbePolicy, SkipReason};
@@ -21,13 +22,11 @@ use rollcall_io::executor::rt;
 use rollcall_io::log_limit::LogLimiter;
 use rollcall_io::tcp_client;
 
-use crate::runtime::messages::{ClusterTopology, ControlRequest, ControlResponse};
-
 use super::Gateway;
 use super::connection::{Endpoints, GatewayConnection};
 
 /// The persistent instances whose home is this node.
-pub(crate) struct StoredInstances {
+pub struct StoredInstances {
     gateway: Rc<Gateway>,
     listing: RefCell<StoredListing>,
     /// Opened on first use.
@@ -67,11 +66,12 @@ impl StoredInstances {
     }
 
     /// Lists all instances, because the node has no cluster.
-    pub(crate) fn start_standalone(self: &Rc<Self>, meta: &MetaState) {
+    pub fn start_standalone(self: &Rc<Self>, meta: &MetaState) {
         self.set_homes(StoredHomes::default(), meta);
     }
 
-    pub(crate) fn set_topology(self: &Rc<Self>, topology: &Arc<ClusterTopology>, meta: &MetaState) {
+    /// Applies a change of the cluster's members, which may move instances to or from this node.
+    pub fn set_topology(self: &Rc<Self>, topology: &Arc<ClusterTopology>, meta: &MetaState) {
         let previous = self.topology.replace(Some(Arc::clone(topology)));
         if previous.is_none_or(|it| it.peers != topology.peers || it.labels != topology.labels) {
             self.members_version.update(|version| version + 1);
@@ -81,13 +81,13 @@ impl StoredInstances {
 
     /// Takes over the instances of the nodes that this node cannot reach. An empty list gives them
     /// back.
-    pub(crate) fn set_unreachable(self: &Rc<Self>, nodes: &[NodeId], meta: &MetaState) {
+    pub fn set_unreachable(self: &Rc<Self>, nodes: &[NodeId], meta: &MetaState) {
         self.unreachable.replace(nodes.to_vec());
         self.update_homes(meta);
     }
 
     /// Applies a change of the stored value `id`, or of all values if it is `None`.
-    pub(crate) fn on_stored_change(self: &Rc<Self>, id: Option<&DataInfoId>, meta: &MetaState) {
+    pub fn on_stored_change(self: &Rc<Self>, id: Option<&DataInfoId>, meta: &MetaState) {
         let (now, guard) = (Clock::monotonic(), self.gateway.guard().borrow().clone());
         match id.filter(|id| !AccessKey::is_key_id(id)) {
             None => self.listing.borrow_mut().reload_all(now, meta, &guard),

@@ -4,11 +4,10 @@
 use std::net::SocketAddr;
 
 use hyper::HeaderMap;
+use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, StoreRequest};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
-
-use crate::runtime::messages::{ControlRequest, ControlResponse, StoreRequest};
 
 use super::Gateway;
 use super::control::no_response;

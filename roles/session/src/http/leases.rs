@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use rollcall_base::http::reply;
 use rollcall_core::gateway::Caller;
 use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
 use rollcall_core::model::names::DataInfoId;
@@ -10,8 +11,7 @@ use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
 use super::{bad_request, not_found, success};
-use crate::http::reply;
-use crate::session::gateway::{Gateway, HttpError};
+use crate::gateway::{Gateway, HttpError};
 
 /// Registers a provider, or renews its lease. Its value is the body, or else its name.
 pub(super) async fn put(

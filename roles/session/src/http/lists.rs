@@ -10,6 +10,7 @@ use hyper::header::{
     IF_NONE_MATCH, VARY,
 };
 use hyper::{HeaderMap, StatusCode};
+use rollcall_base::http::reply;
 use rollcall_core::gateway::Grant;
 use rollcall_core::limits;
 use rollcall_core::protocol::http::{Preferences, entity_tags};
@@ -22,8 +23,7 @@ use super::compression::{CompressionCache, ContentEncoding};
 use super::query::{V1Query, header_lines};
 use super::subscription::RequestSubscription;
 use super::unavailable;
-use crate::http::reply;
-use crate::session::gateway::{Endpoints, Gateway, HttpError, ListUpdate};
+use crate::gateway::{Endpoints, Gateway, HttpError, ListUpdate};
 
 /// The content type of server-sent events.
 const EVENT_STREAM: &str = "text/event-stream";

@@ -1,13 +1,13 @@
 //! Maps the instance and override routes of the `/v1` API onto the gateway.
 
+use rollcall_base::http::instances::{instances_response, parse_override_change};
 use rollcall_core::gateway::Grant;
 use rollcall_core::meta::overrides::OverrideChange;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::http::HttpResponse;
 
 use super::{bad_request, not_found};
-use crate::http::instances::{instances_response, parse_override_change};
-use crate::session::gateway::{Gateway, HttpError};
+use crate::gateway::{Gateway, HttpError};
 
 /// Lists the instances of a service, including those that consumers do not receive.
 pub(super) async fn instances(gateway: &Gateway, grant: &Grant) -> Result<HttpResponse, HttpError> {

@@ -9,7 +9,7 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::http::{ParameterError, Parameters, entity_tags};
 use rollcall_core::protocol::nacos::Form;
 
-use crate::session::gateway::{Gateway, HttpError};
+use crate::gateway::{Gateway, HttpError};
 
 /// The TTL if the request names none.
 const TTL_DEFAULT_S: u64 = 30;

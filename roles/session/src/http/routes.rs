@@ -5,7 +5,7 @@ use rollcall_core::protocol::http::parameters::decode_segment;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 
 use super::{bad_request, not_found};
-use crate::session::gateway::HttpError;
+use crate::gateway::HttpError;
 
 /// The resource that a path names. The first field is the name of a service.
 #[derive(Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(super) enum V1Route {
 }
 
 /// The methods that a path allows apart from OPTIONS, or `None` if there is no valid such path.
-pub(in crate::session) fn allowed_methods(path: &str) -> Option<&'static str> {
+pub(crate) fn allowed_methods(path: &str) -> Option<&'static str> {
     Some(match V1Route::parse(path).ok()? {
         V1Route::Provider(..) => "PUT, DELETE",
         V1Route::Override(..) => "GET, HEAD, PUT, DELETE",
@@ -80,7 +80,7 @@ fn unknown_path() -> HttpError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::session::http::OPENAPI_JSON;
+    use crate::http::OPENAPI_JSON;
 
     fn parse(path: &str) -> Result<V1Route, u16> {
         V1Route::parse(path).map_err(|HttpError(status, _)| status.as_u16())

@@ -10,10 +10,8 @@ use rollcall_core::model::names::RegisterId;
 use rollcall_io::net::SocketEndedBy;
 
 use super::unavailable;
-use crate::session::gateway::requests::accepted;
-use crate::session::gateway::{
-    Endpoints, Gateway, GatewayConnection, HttpError, ListSink, ListUpdate,
-};
+use crate::gateway::requests::accepted;
+use crate::gateway::{Endpoints, Gateway, GatewayConnection, HttpError, ListSink, ListUpdate};
 
 /// Holds the newest list until the response takes it.
 #[derive(Default)]

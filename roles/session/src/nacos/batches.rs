@@ -12,8 +12,8 @@ use rollcall_core::model::names::RegisterId;
 use rollcall_core::protocol::nacos::{Instance, register_id, repeated_register_id};
 use rollcall_io::executor::rt;
 
-use crate::session::gateway::GatewayConnection;
-use crate::session::gateway::requests::{RegistrationError, accepted};
+use crate::gateway::GatewayConnection;
+use crate::gateway::requests::{RegistrationError, accepted};
 
 use super::Nacos;
 

@@ -9,13 +9,12 @@ mod responses;
 
 use std::rc::Rc;
 
+use rollcall_base::http::reply;
+use rollcall_base::runtime::messages::{ControlRequest, ControlResponse};
 use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::config::unsupported;
 use rollcall_core::limits;
 use rollcall_io::http::HttpResponse;
-
-use crate::http::reply;
-use crate::runtime::messages::{ControlRequest, ControlResponse};
 
 use super::Nacos;
 use super::http::RoutedRequest;

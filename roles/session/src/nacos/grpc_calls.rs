@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use hyper::HeaderMap;
+use rollcall_base::config::redaction::{redact, redact_echo};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, ListCallKind, Protocol, Refusal, RefusalKind};
@@ -11,9 +12,8 @@ use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call};
 use rollcall_core::protocol::nacos::response::NacosResponse;
 use rollcall_core::protocol::nacos::{GrpcMessage, Instance, NacosService, PersistentInstance};
 
-use crate::config::redaction::{redact, redact_echo};
-use crate::session::gateway::GatewayConnection;
-use crate::session::gateway::requests::accepted;
+use crate::gateway::GatewayConnection;
+use crate::gateway::requests::accepted;
 
 use super::Nacos;
 use super::setup::await_admission;

@@ -6,6 +6,9 @@
 use std::rc::Rc;
 
 use hyper::StatusCode;
+use rollcall_base::runtime::messages::{
+    ControlRequest, ControlResponse, ForwardedRequest, Ticket, ToControl,
+};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Principal, Protocol, Refusal, RefusalKind};
 use rollcall_core::protocol::nacos::form::NacosHeartbeat;
@@ -13,10 +16,7 @@ use rollcall_core::protocol::nacos::{Form, NacosService};
 use rollcall_io::executor::rt;
 use serde::{Deserialize, Serialize};
 
-use crate::runtime::messages::{
-    ControlRequest, ControlResponse, ForwardedRequest, Ticket, ToControl,
-};
-use crate::session::gateway::HttpError;
+use crate::gateway::HttpError;
 
 use super::Nacos;
 use super::versions::NacosHttpResult;
@@ -95,7 +95,7 @@ impl Nacos {
     }
 
     /// Handles a write that an older node forwarded.
-    pub(crate) fn on_forwarded(self: &Rc<Self>, ticket: Ticket, request: ForwardedRequest) {
+    pub fn on_forwarded(self: &Rc<Self>, ticket: Ticket, request: ForwardedRequest) {
         let nacos = Rc::clone(self);
         rt::spawn(async move {
             let caller = nacos.forwarded_caller(&request);

@@ -5,7 +5,7 @@ use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
 use rollcall_core::protocol::nacos::{Form, NacosService};
 use rollcall_io::http::{HttpRequest, HttpResponse};
 
-use crate::session::gateway::HttpError;
+use crate::gateway::HttpError;
 
 use super::Nacos;
 use super::versions::{NacosHttpCall, NacosHttpResult};

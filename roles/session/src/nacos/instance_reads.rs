@@ -9,7 +9,7 @@ use rollcall_core::meta::overrides::listed_instances;
 use rollcall_core::protocol::nacos::{Form, Instance, NacosService, service_info};
 use serde_json::json;
 
-use crate::session::gateway::Endpoints;
+use crate::gateway::Endpoints;
 
 use super::Nacos;
 use super::http::{FormRequest, malformed};

@@ -4,14 +4,14 @@ use std::rc::Rc;
 
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, HeaderValue};
+use rollcall_base::http::reply;
 use rollcall_core::gateway::Refusal;
 use rollcall_core::protocol::http::parameters::decode_segment;
 use rollcall_core::protocol::nacos::service_info;
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
-use crate::http::reply;
-use crate::session::gateway::Endpoints;
+use crate::gateway::Endpoints;
 
 use super::Nacos;
 use super::http::{FormRequest, RoutedRequest, malformed};

@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
+use rollcall_base::runtime::messages::{NacosPoll, PollMessage};
 use rollcall_core::gateway::{Grant, ListCallKind, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -21,8 +22,7 @@ use rollcall_io::datagrams::ConnectedUdpSocket;
 use rollcall_io::executor::rt;
 use rollcall_io::net::SocketEndedBy;
 
-use crate::runtime::messages::{NacosPoll, PollMessage};
-use crate::session::gateway::{Endpoints, GatewayConnection, GatewayEvent};
+use crate::gateway::{Endpoints, GatewayConnection, GatewayEvent};
 
 use super::Nacos;
 
@@ -109,7 +109,7 @@ impl Nacos {
     }
 
     /// Handles a poll that another core forwarded, or the response to one of this core.
-    pub(crate) fn on_poll_message(self: &Rc<Self>, message: PollMessage) {
+    pub fn on_poll_message(self: &Rc<Self>, message: PollMessage) {
         match message {
             PollMessage::Request { from, poll, reply } => {
                 let nacos = Rc::clone(self);
@@ -131,7 +131,7 @@ impl Nacos {
     }
 
     /// Takes the messages that the worker must send to other cores.
-    pub(crate) fn take_poll_messages(&self) -> Vec<(CoreId, Box<PollMessage>)> {
+    pub fn take_poll_messages(&self) -> Vec<(CoreId, Box<PollMessage>)> {
         self.pollers.outgoing.take()
     }
 

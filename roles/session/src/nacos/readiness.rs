@@ -4,11 +4,10 @@
 use std::net::SocketAddr;
 
 use hyper::StatusCode;
+use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, NodeReadiness};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::protocol::nacos::tools::ToolApi;
 use serde_json::json;
-
-use crate::runtime::messages::{ControlRequest, ControlResponse, NodeReadiness};
 
 use super::Nacos;
 use super::versions::NacosHttpResult;

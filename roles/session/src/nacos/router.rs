@@ -6,7 +6,7 @@ use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind};
 use rollcall_core::protocol::nacos::Form;
 use rollcall_io::http::{HttpRequest, HttpResponse};
 
-use crate::session::gateway::HttpError;
+use crate::gateway::HttpError;
 
 use super::http::RoutedRequest;
 use super::route_table::{self, find};

@@ -1,5 +1,6 @@
 //! The HTTP requests that list the names of services, and that create, change and remove a service.
 
+use rollcall_base::runtime::messages::catalog::{CatalogQuery, ToolError, ToolErrorCode};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Grant, Refusal, RefusalKind, check_name};
@@ -7,8 +8,6 @@ use rollcall_core::protocol::nacos::NacosService;
 use rollcall_core::protocol::nacos::settings::SettingsEdit;
 use rollcall_core::protocol::nacos::tools::{NacosPage, ToolApi};
 use serde_json::json;
-
-use crate::runtime::messages::catalog::{CatalogQuery, ToolError, ToolErrorCode};
 
 use super::Nacos;
 use super::http::{FormRequest, RoutedRequest, malformed};

@@ -8,7 +8,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::net::{CloseReason, SocketEndedBy};
 
-use crate::session::gateway::GatewayConnection;
+use crate::gateway::GatewayConnection;
 
 use super::Nacos;
 

@@ -13,8 +13,8 @@ use rollcall_core::model::names::RegisterId;
 use rollcall_core::protocol::nacos::{InstanceFilter, NacosService, service_info};
 use rollcall_io::executor::rt;
 
-use crate::session::gateway::requests::accepted;
-use crate::session::gateway::{Gateway, GatewayConnection};
+use crate::gateway::requests::accepted;
+use crate::gateway::{Gateway, GatewayConnection};
 
 use super::Nacos;
 

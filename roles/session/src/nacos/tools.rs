@@ -12,13 +12,14 @@ use std::rc::Rc;
 
 use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
+use rollcall_base::runtime::messages::catalog::{
+    CatalogBody, CatalogQuery, MemberSelection, ToolError,
+};
 use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
 use rollcall_core::meta::{MetaState, nacos_switches};
 use rollcall_core::protocol::nacos::tools::{ToolApi, services, switches};
 use rollcall_io::http::HttpResponse;
 use serde_json::json;
-
-use crate::runtime::messages::catalog::{CatalogBody, CatalogQuery, MemberSelection, ToolError};
 
 use super::Nacos;
 use super::http::{RoutedRequest, malformed};

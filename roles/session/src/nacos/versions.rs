@@ -8,12 +8,12 @@
 
 use bytes::Bytes;
 use hyper::StatusCode;
+use rollcall_base::config::redaction::redact_echo;
+use rollcall_base::http::reply;
 use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 
-use crate::config::redaction::redact_echo;
-use crate::http::reply;
-use crate::session::gateway::HttpError;
+use crate::gateway::HttpError;
 
 /// The v1 code for a heartbeat of an unknown instance. The client then registers it again.
 pub(super) const HEARTBEAT_UNKNOWN: u32 = 20_404;

@@ -5,8 +5,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-
-use crate::config::FlagValue;
+use rollcall_base::config::FlagValue;
 
 /// The flags that set configuration keys, and `--config`.
 #[derive(Args, Clone, Debug, Default)]
@@ -186,8 +185,8 @@ impl Flags {
 mod tests {
     use super::*;
     use crate::cli::args::{Command, CommandLine};
-    use crate::config::{Config, environment_variable};
     use clap::{CommandFactory, Parser};
+    use rollcall_base::config::{Config, environment_variable};
 
     #[test]
     fn serve_is_the_default_and_flags_stand_before_or_after_a_command() {

@@ -1,11 +1,11 @@
 //! The arguments of `rollcall history`.
 
 use clap::Args;
+use rollcall_base::http::time::parse_time;
 use rollcall_core::history::AddressFilter;
 use rollcall_core::limits;
 
 use super::SessionArgs;
-use crate::http::time::parse_time;
 
 /// Selects changes. All options that are given must match.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]

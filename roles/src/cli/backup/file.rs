@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_admin::configs::record::{self, ConfigRecord};
 use serde_json::{Map, Value, json};
-
-use crate::admin::configs::record::{self, ConfigRecord};
 
 /// The section of the stored values, which every backup has.
 pub(super) const VALUES: &str = "values";

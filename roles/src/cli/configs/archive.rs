@@ -8,11 +8,11 @@ mod metadata;
 use std::collections::BTreeSet;
 use std::io::{Read, Seek};
 
+use rollcall_admin::configs::record::{self, ConfigRecord};
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
 use zip::ZipArchive;
 
-use crate::admin::configs::record::{self, ConfigRecord};
 use layout::{APP_METADATA, ArchivedFile, Layout, YAML_METADATA};
 use metadata::Metadata;
 

@@ -4,18 +4,19 @@
 use std::fs::File;
 use std::io::BufReader;
 
+use rollcall_admin::configs::import::{ImportAction, ImportReport};
+use rollcall_admin::configs::record::{self, ConfigRecord};
+
 use super::archive::{self, Export};
 use super::upload;
-use crate::admin::configs::import::{ImportAction, ImportReport};
-use crate::admin::configs::record::{self, ConfigRecord};
 use crate::cli::args::ImportArgs;
+use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
-use crate::runtime::admin_client::AdminClient;
 
-pub(super) fn run(client: &AdminClient, args: &ImportArgs) -> Result<Output, Error> {
+pub(super) fn run(client: &CommandClient, args: &ImportArgs) -> Result<Output, Error> {
     let any_key = record::key(&args.namespace, "", "any").map_err(Error::input)?;
     let namespace = any_key.namespace();
     let (records, invalid) = read(args, namespace)?;

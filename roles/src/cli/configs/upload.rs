@@ -1,19 +1,19 @@
 //! Sends any number of configuration entries to a node, in requests of a bounded size.
 
+use rollcall_admin::configs::import::ImportReport;
+use rollcall_admin::configs::record::ConfigRecord;
 use rollcall_core::limits;
 
-use crate::admin::configs::import::ImportReport;
-use crate::admin::configs::record::ConfigRecord;
 use crate::cli::args::OnConflict;
+use crate::cli::client::CommandClient;
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::AdminClient;
 
 /// The size of the entries in one request, unless a single entry is larger.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// Asks the node what storing the records would do. The room in the report is that before all of them.
 pub(in crate::cli) fn check(
-    client: &AdminClient,
+    client: &CommandClient,
     records: &[ConfigRecord],
     on_conflict: OnConflict,
 ) -> Result<ImportReport, StatusError> {
@@ -29,7 +29,7 @@ pub(in crate::cli) fn check(
 
 /// Stores the records. A failure says how many were stored before it.
 pub(in crate::cli) fn store(
-    client: &AdminClient,
+    client: &CommandClient,
     records: &[ConfigRecord],
     on_conflict: OnConflict,
 ) -> Result<ImportReport, StatusError> {
@@ -56,7 +56,7 @@ fn path(on_conflict: OnConflict) -> String {
 
 /// Adds the report of each request to `total`.
 fn send(
-    client: &AdminClient,
+    client: &CommandClient,
     records: &[ConfigRecord],
     path: &str,
     total: &mut ImportReport,
@@ -95,8 +95,9 @@ fn batches(records: &[ConfigRecord]) -> impl Iterator<Item = Vec<String>> {
 
 #[cfg(test)]
 mod tests {
+    use rollcall_admin::configs::record;
+
     use super::*;
-    use crate::admin::configs::record;
 
     #[test]
     fn every_batch_fits_in_a_request() {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_admin::{InstanceState, Registration, RegistrationKind};
 use serde::Deserialize;
 
-use crate::admin::{InstanceState, Registration, RegistrationKind};
+use crate::cli::client::CommandClient;
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::AdminClient;
 
 /// The only keys of a digest. A node omits empty lists, so it is the keys that distinguish a digest from any other JSON object.
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,7 +61,7 @@ struct PublishedString {
 
 /// The publishers, subscribers and watchers in the response to a request, in that order.
 pub(super) fn fetch(
-    client: &AdminClient,
+    client: &CommandClient,
     method: &str,
     path: &str,
     body: &str,

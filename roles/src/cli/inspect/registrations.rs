@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_admin::{Registration, RegistrationKind};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{arguments_of, or_dash};
-use crate::admin::{Registration, RegistrationKind};
+use crate::cli::client::CommandClient;
 use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
-use crate::runtime::admin_client::AdminClient;
 
 /// The result of `rollcall show` or `who`.
 #[derive(Default)]
@@ -56,7 +56,7 @@ struct ParsedSubscriber {
 
 impl RegistrationRows {
     /// Adds registrations. `query` selects their subscribers in `/api/subscribers`.
-    pub(super) fn add(&mut self, client: &AdminClient, found: Vec<Registration>, query: &str) {
+    pub(super) fn add(&mut self, client: &CommandClient, found: Vec<Registration>, query: &str) {
         let is_subscriber = |it: &Registration| it.kind == RegistrationKind::Subscriber;
         let mut acknowledged = BTreeMap::new();
         if found.iter().any(is_subscriber) {
@@ -135,7 +135,7 @@ impl RegistrationRows {
 
 /// The acknowledgements by service and client address. A node of an earlier release has none.
 fn acknowledgements(
-    client: &AdminClient,
+    client: &CommandClient,
     query: &str,
 ) -> Result<BTreeMap<(DataInfoId, String), Acknowledged>, StatusError> {
     let limit = limits::HISTORY_ROWS_MAX;

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use crate::cli::client::CommandClient;
 use crate::cli::output::report;
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::AdminClient;
 
 /// One or more nodes, starting with the current one.
 #[derive(Debug)]
-pub struct Nodes(Vec<AdminClient>);
+pub struct Nodes(Vec<CommandClient>);
 
 impl Nodes {
     /// `clients` must not be empty.
-    pub fn new(clients: Vec<AdminClient>) -> Self {
+    pub fn new(clients: Vec<CommandClient>) -> Self {
         Self(clients)
     }
 
@@ -31,7 +31,7 @@ impl Nodes {
     /// The result from the first node that is available. If none is, the error names them all.
     pub(super) fn request<T>(
         &mut self,
-        send: impl Fn(&AdminClient) -> Result<T, StatusError>,
+        send: impl Fn(&CommandClient) -> Result<T, StatusError>,
     ) -> Result<T, StatusError> {
         let mut failures = Vec::new();
         while failures.len() < self.0.len() {

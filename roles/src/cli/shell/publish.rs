@@ -13,9 +13,9 @@ use rollcall_io::signal;
 use super::{Nodes, RETRY_DELAY, path};
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceName;
+use crate::cli::client::CommandClient;
 use crate::cli::output::report;
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::AdminClient;
 
 /// The lease of a provider, in seconds.
 const TTL_S: u64 = 10;
@@ -36,7 +36,7 @@ pub fn publish(
 ) -> Result<i32, StatusError> {
     let suffix = format!("/{}", escaped(provider));
     let renew_path = path(service, &suffix, &format!("&ttl={TTL_S}"));
-    let renew = |node: &AdminClient| {
+    let renew = |node: &CommandClient| {
         node.confirmed(&node.request("PUT", &renew_path, "")?)
             .map(drop)
     };

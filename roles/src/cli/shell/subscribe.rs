@@ -8,10 +8,10 @@ use serde::Deserialize;
 use super::{Nodes, RETRY_DELAY, path};
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceName;
+use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::output::{Output, report};
 use crate::cli::status::StatusError;
-use crate::runtime::admin_client::AdminClient;
 
 /// The long-poll wait in seconds, which is shorter than the request timeout.
 const WAIT_S: u64 = 4;
@@ -31,7 +31,7 @@ struct Provider {
 }
 
 impl ProviderList {
-    fn parse(node: &AdminClient, json: String) -> Result<Self, StatusError> {
+    fn parse(node: &CommandClient, json: String) -> Result<Self, StatusError> {
         let list: Self = node.parse(&json)?;
         Ok(Self { json, ..list })
     }
@@ -81,7 +81,7 @@ fn next_list(
         "",
         &format!("&wait={WAIT_S}&after={}", escaped(version)),
     );
-    let poll = |node: &AdminClient| match node.send("GET", &path, "")? {
+    let poll = |node: &CommandClient| match node.send("GET", &path, "")? {
         response if response.status == 304 => Ok(None),
         response => ProviderList::parse(node, response.accept(node, &path)?).map(Some),
     };

@@ -8,10 +8,10 @@ use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Style, Stylize};
 use ratatui::text::{Line, Span, Text};
 use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
+use rollcall_base::runtime::printable::printable;
 
 use super::view::{SortOrder, TopView};
 use crate::cli::output::Output;
-use crate::runtime::printable::printable;
 
 /// From this height on, blank lines separate the sections.
 const ROOMY_LINES: u16 = 34;
@@ -369,7 +369,7 @@ mod tests {
             "Rollcall: n1 (a:1) in cluster prod",
             "n2 (b:1) is not responding",
             "100/s registrations",
-            crate::admin::console::STAGES[4].0,
+            rollcall_admin::console::STAGES[4].0,
             "publishers 15",
             ", other 5",
             "Core 1  █████░░░░░  50 %",

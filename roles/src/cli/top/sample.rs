@@ -1,15 +1,15 @@
 //! Fetches one sample for `rollcall top`: the cluster status, a node's load and the busiest
 //! services.
 
+use rollcall_admin::{BusiestServices, NodeLoad};
 use serde_json::json;
 
-use crate::admin::{BusiestServices, NodeLoad};
 use crate::cli::admin_commands::escaped;
 use crate::cli::output::Output;
 use crate::cli::status::{self, ClusterStatus, StatusError};
-use crate::runtime::admin_client::AdminClient;
 
 use super::view::TopOptions;
+use crate::cli::client::CommandClient;
 
 /// The data of one refresh.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(super) struct TopSample {
 }
 
 impl TopSample {
-    pub(super) fn fetch(client: &AdminClient, options: &TopOptions) -> Result<Self, StatusError> {
+    pub(super) fn fetch(client: &CommandClient, options: &TopOptions) -> Result<Self, StatusError> {
         let of = options.node.as_deref();
         let of = of.map_or(String::new(), |node| format!("?node={}", escaped(node)));
         let named = escaped(&options.search);

@@ -1,14 +1,14 @@
 //! Computes the texts that `rollcall top` shows from two samples, independently of how they are
 //! drawn.
 
+use rollcall_admin::console::{STAGES, figures};
+use rollcall_admin::{BusyService, NodeLoad};
+use rollcall_base::http::params::data_info_id;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::contains_ignoring_case;
 use rollcall_core::stats::Stats;
 
-use crate::admin::console::{STAGES, figures};
-use crate::admin::{BusyService, NodeLoad};
 use crate::cli::status::{ClusterStatus, NodeStatus, StatusError};
-use crate::http::params::data_info_id;
 
 use super::sample::TopSample;
 
@@ -343,10 +343,10 @@ fn keys(options: &TopOptions, has_others: bool) -> String {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use rollcall_admin::BusiestServices;
     use serde_json::json;
 
     use super::*;
-    use crate::admin::BusiestServices;
 
     /// A sample from a two-node cluster after `seconds` of uptime, in which only the second core
     /// has counted anything.

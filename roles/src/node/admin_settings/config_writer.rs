@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_channel::oneshot;
+use rollcall_admin::{ConfigFacts, Pending, ProposalError, ProposalOutcome};
 use rollcall_core::meta::config::{ConfigCommand, ConfigRefusal, ConfigResult, ConfigWriteQueue};
 use rollcall_core::meta::consensus::NotCommitted;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal};
@@ -13,7 +14,6 @@ use rollcall_io::executor::rt;
 use rollcall_io::host;
 
 use super::AdminSettings;
-use crate::admin::{ConfigFacts, Pending, ProposalError, ProposalOutcome};
 
 type WriteResult = Result<ProposalOutcome, ProposalError>;
 type Requester = oneshot::Sender<WriteResult>;

@@ -7,6 +7,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_channel::oneshot;
+use rollcall_admin::{
+    self as admin, AdminPeerQuery, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase,
+    Pending, ProposalError, ProposalOutcome, QueryError,
+};
+use rollcall_base::data::history::HistoryStore;
+use rollcall_base::runtime::client_move::ClientMove;
+use rollcall_base::runtime::messages::{ToControl, ToCore};
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable, TableChange};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -18,17 +25,10 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor;
 use rollcall_io::interfaces;
 use rollcall_io::links::LinkEndpoint;
+use rollcall_meta::raft::RecoveryPoint;
 
 use super::Control;
-use crate::admin::{
-    self, AdminPeerQuery, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase, Pending,
-    ProposalError, ProposalOutcome, QueryError,
-};
-use crate::data::history::HistoryStore;
-use crate::meta::raft::RecoveryPoint;
 use crate::node::core_client::{timed_out, total_affected};
-use crate::runtime::client_move::ClientMove;
-use crate::runtime::messages::{ToControl, ToCore};
 
 /// The error for a cluster operation on a standalone node.
 const NOT_IN_CLUSTER: &str = "this node is not part of a cluster";
@@ -219,7 +219,7 @@ impl admin::AdminNode for Control {
 
 /// The facts of a node that does not serve yet.
 pub(crate) fn initial_facts(
-    config: &crate::config::Config,
+    config: &rollcall_base::config::Config,
     cores: u16,
     bolt: SocketAddr,
     nacos: Option<SocketAddr>,
@@ -248,8 +248,8 @@ pub(crate) fn initial_facts(
                 port: advertise.port(),
             }),
         nacos_port: match config.nacos.http {
-            crate::config::ListenOrOff::At(listen) => Some(listen.port()),
-            crate::config::ListenOrOff::Off => None,
+            rollcall_base::config::ListenOrOff::At(listen) => Some(listen.port()),
+            rollcall_base::config::ListenOrOff::Off => None,
         },
         started_ms: Clock::now().wall_ms,
         degraded_reasons: Vec::new(),

@@ -1,5 +1,6 @@
 //! Commits clients' changes of configuration entries.
 
+use rollcall_admin::{AdminNode, ProposalError, audit_change};
 use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::config::ConfigOutcome;
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
@@ -7,7 +8,6 @@ use rollcall_core::meta::config::{ConfigCommand, ConfigRefusal};
 use rollcall_core::meta::{MetaCommand, MetaRefusal};
 
 use super::Control;
-use crate::admin::{AdminNode, ProposalError, audit_change};
 
 impl Control {
     /// Commits a write that the guard has allowed. An operator's change is audited.

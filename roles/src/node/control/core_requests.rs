@@ -3,9 +3,10 @@
 
 use std::rc::Rc;
 
+use rollcall_admin as admin;
+use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, OverrideRequest};
+
 use super::Control;
-use crate::admin;
-use crate::runtime::messages::{ControlRequest, ControlResponse, OverrideRequest};
 
 impl Control {
     /// Serves one request. Returns `None` if no response is available.

@@ -2,6 +2,8 @@
 
 use std::cell::{Cell, RefCell, RefMut};
 
+use rollcall_admin::{AdminNode, ProposalError, audit_change, overrides};
+use rollcall_base::runtime::messages::StoreRequest;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
 use rollcall_core::gateway::{Refusal, RefusalKind};
@@ -10,8 +12,6 @@ use rollcall_core::meta::MetaRefusal;
 
 use super::Control;
 use super::config_writes::audited_name;
-use crate::admin::{AdminNode, ProposalError, audit_change, overrides};
-use crate::runtime::messages::StoreRequest;
 
 /// The writer, and the version of the access keys that it has loaded.
 #[derive(Default)]

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_base::runtime::messages::{ClusterTopology, ToCore};
 use rollcall_core::cluster::link::LinkTopic;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::meta::membership::{Action, Event};
@@ -10,12 +11,11 @@ use rollcall_core::meta::{MetaCommand, drained};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::rt;
 use rollcall_io::links::refuses_connections;
+use rollcall_meta::database::encode;
 
 use super::member::ClusterMember;
 use super::messages::{LeaseRenewal, RENEW};
 use super::notices;
-use crate::meta::database::encode;
-use crate::runtime::messages::{ClusterTopology, ToCore};
 
 /// A `HealthReport` to the leader, without a response.
 pub(super) const HEALTH_REPORT: LinkTopic = LinkTopic(5);

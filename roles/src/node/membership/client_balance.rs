@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rollcall_base::runtime::client_move::ClientMove;
 use rollcall_core::limits;
 use rollcall_core::meta::balance::{ClientBalancer, SessionLoads, ShedRound};
 use rollcall_core::meta::cluster::NodeRecord;
@@ -15,7 +16,6 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
 use super::member::ClusterMember;
-use crate::runtime::client_move::ClientMove;
 
 /// Upper bound for the client count that a peer reports, so that sums over all nodes cannot overflow.
 const REPORTED_CLIENTS_MAX: u64 = u32::MAX as u64;
@@ -107,7 +107,7 @@ impl ClusterMember {
         let Some(node) = self.node.admin.upgrade() else {
             return;
         };
-        let redirects = crate::admin::redirects(&*node, &round.transfers, round.clients).await;
+        let redirects = rollcall_admin::redirects(&*node, &round.transfers, round.clients).await;
         let before = Clock::stamp_of(round.spares_newer_than);
         node.move_clients(ClientMove::part(redirects, round.fraction, before));
     }
@@ -117,7 +117,7 @@ impl ClusterMember {
         let Some(node) = self.node.admin.upgrade() else {
             return;
         };
-        if let Ok(counts) = crate::admin::counts(&*node).await {
+        if let Ok(counts) = rollcall_admin::counts(&*node).await {
             self.clients.local.set(counts.connections);
             let (state, me) = (self.state(), self.me().id);
             self.clients.record(me, counts.connections);

@@ -23,10 +23,10 @@ use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::links::{LinkRequestError, Links, SendError};
+use rollcall_meta::database::{decode, encode};
 
 use super::change_signal::ChangeSignal;
 use super::messages::{FOLLOW, FollowRequest, FollowResponse, PROPOSE, ProposeResponse};
-use crate::meta::database::{decode, encode};
 use fetcher::ChangeFetcher;
 use sources::MetaSources;
 

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 
+use rollcall_admin as admin;
+use rollcall_base::runtime::messages::{ForwardedRequest, ToControl, ToCore};
 use rollcall_core::model::names::CoreId;
 
-use crate::admin;
 use crate::node::admin_settings::AdminSettings;
 use crate::node::core_client::CoreClient;
-use crate::runtime::messages::{ForwardedRequest, ToControl, ToCore};
 
 /// Handles to the control executor's state. They are weak because that state owns the membership.
 pub(crate) struct LocalNode {

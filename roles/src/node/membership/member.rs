@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use rollcall_admin::SlotFacts;
+use rollcall_base::runtime::systemd;
 use rollcall_core::cluster::slots::TableVersion;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Machine};
@@ -18,15 +20,13 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::links::{LinkEndpoint, Links};
 use rollcall_io::signal::Signals;
+use rollcall_meta::raft::{RaftHandle, RaftOptions};
 
 use super::client_balance::ClientCounts;
 use super::local_node::LocalNode;
 use super::messages::LeaseRenewal;
 use super::sources::ConsensusSources;
 use super::state_server::StateServer;
-use crate::admin::SlotFacts;
-use crate::meta::raft::{RaftHandle, RaftOptions};
-use crate::runtime::systemd;
 
 /// How often startup checks for signals while it waits for the cluster.
 const SIGNAL_POLL_INTERVAL: Duration = Duration::from_millis(100);

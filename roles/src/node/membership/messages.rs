@@ -4,10 +4,9 @@ use rollcall_core::cluster::link::{LinkTopic, compression};
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult};
 use rollcall_core::meta::consensus::{LogIndex, NotCommitted};
 use rollcall_core::model::names::NodeId;
+use rollcall_meta::database::{decode, encode};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-
-use crate::meta::database::{decode, encode};
 
 /// A long poll: [`FollowRequest`], answered by [`FollowResponse`] on a change or after a timeout.
 pub(super) const FOLLOW: LinkTopic = LinkTopic(1);

@@ -5,9 +5,9 @@ use std::rc::Rc;
 
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
+use rollcall_meta::dialer::MetaDialer;
 
 use super::member::ClusterMember;
-use crate::meta::dialer::MetaDialer;
 
 impl ClusterMember {
     /// Periodically tells the dialer where the meta nodes are.

@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::file::{check_regular_file, read_if_exists, replace};
 use rollcall_io::host::random_bytes;
-
-use crate::meta::raft::RaftFile;
+use rollcall_meta::raft::RaftFile;
 
 /// The file with the id and its checksum, in hexadecimal.
 pub(in crate::node) const FILE: &str = "node";

@@ -8,6 +8,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
+use rollcall_admin::AdminPeerQuery;
+use rollcall_admin::Pending;
+use rollcall_admin::api::peer_queries;
+use rollcall_base::runtime::messages::ForwardedRequest;
 use rollcall_core::gateway::probes::NodePorts;
 use rollcall_core::limits;
 use rollcall_core::meta::consensus::NotCommitted;
@@ -15,15 +19,11 @@ use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
 use rollcall_io::executor::rt;
 use rollcall_io::interfaces;
+use rollcall_meta::database::{decode, encode};
 use serde::{Deserialize, Serialize};
 
 use super::member::ClusterMember;
 use super::messages::NODE_REQUEST;
-use crate::admin::AdminPeerQuery;
-use crate::admin::Pending;
-use crate::admin::api::peer_queries;
-use crate::meta::database::{decode, encode};
-use crate::runtime::messages::ForwardedRequest;
 
 /// How long a node may take to count. It may be busy taking over slots, and `rollcall status` waits
 /// slightly longer.
@@ -154,7 +154,7 @@ impl ClusterMember {
         }
         let node = self.node.admin.upgrade()?;
         match request.kind {
-            NodeRequestKind::Counts => Some(encode(&crate::admin::counts(&*node).await.ok()?)),
+            NodeRequestKind::Counts => Some(encode(&rollcall_admin::counts(&*node).await.ok()?)),
             NodeRequestKind::AdminQuery(digest) => peer_queries::answer(node, digest).await,
             NodeRequestKind::Clients => Some(encode(&self.clients.by_node())),
             NodeRequestKind::RunMeta(runs) => Some(encode(&self.set_meta_role(runs).await)),

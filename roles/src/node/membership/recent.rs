@@ -5,8 +5,7 @@ use std::collections::VecDeque;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::consensus::LogIndex;
-
-use crate::meta::database::{decode, encode};
+use rollcall_meta::database::{decode, encode};
 
 /// What a command counts for beyond its encoded size.
 const ENTRY_OVERHEAD_BYTES: usize = 48;

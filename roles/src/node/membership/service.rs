@@ -6,11 +6,11 @@ use std::rc::Rc;
 use rollcall_core::cluster::link::{LinkTopic, Peer};
 use rollcall_core::meta::membership::Event;
 use rollcall_io::links::{LinkService, ReplyFuture};
+use rollcall_meta::database::{decode, encode};
 
 use super::actions::{HEALTH_REPORT, HEALTH_SUMMARY};
 use super::member::ClusterMember;
 use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, RENEW, TRANSFER};
-use crate::meta::database::{decode, encode};
 
 /// Serves peer requests once the member exists.
 pub(super) struct MembershipService {

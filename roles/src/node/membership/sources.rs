@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
+use rollcall_admin::{ProposalError, ProposalOutcome};
 use rollcall_core::cluster::slots::TableChange;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -18,12 +19,11 @@ use rollcall_core::meta::membership::{Event, Source};
 use rollcall_core::meta::{MetaCommand, MetaRefusal};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{RunningCore, rt};
+use rollcall_meta::raft::{LatencyTotals, RaftHandle, RaftStatus};
 
 use super::follower::MetaFollower;
 use super::member::ClusterMember;
 use super::messages::ProposeResponse;
-use crate::admin::{ProposalError, ProposalOutcome};
-use crate::meta::raft::{LatencyTotals, RaftHandle, RaftStatus};
 use crate::node::core_client::{CoreReplies, total_affected};
 
 /// How long an admin command is retried after the leader is lost.

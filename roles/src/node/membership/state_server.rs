@@ -16,6 +16,7 @@ use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::log_limit::KeyedLogLimiter;
+use rollcall_meta::database::{decode, encode};
 
 use super::change_signal::ChangeSignal;
 use super::messages::{
@@ -23,7 +24,6 @@ use super::messages::{
     TransferRequest, TransferResponse, Wanted,
 };
 use super::recent::RecentCommands;
-use crate::meta::database::{decode, encode};
 
 /// A handle to the server. Clones refer to the same server.
 #[derive(Clone, Default)]

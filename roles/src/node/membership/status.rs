@@ -1,5 +1,6 @@
 //! The cluster status that the admin API and the metrics report.
 
+use rollcall_admin::{ClusterFacts, DiscoveryPreference, NodeEntry, RaftFacts, SlotFacts};
 use rollcall_core::cluster::slots::assigner::{NodeZones, assign};
 use rollcall_core::cluster::slots::{self, NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::meta::cluster::NodeRecord;
@@ -8,7 +9,6 @@ use rollcall_core::meta::membership::lacks_copies;
 use rollcall_core::model::names::{DataInfoId, NodeId};
 
 use super::member::ClusterMember;
-use crate::admin::{ClusterFacts, DiscoveryPreference, NodeEntry, RaftFacts, SlotFacts};
 
 impl ClusterMember {
     /// The cluster as this node knows it.

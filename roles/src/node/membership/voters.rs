@@ -9,9 +9,9 @@ use rollcall_core::meta::consensus::Leadership;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
+use rollcall_meta::raft::{RaftHandle, RaftOptions, RecoveryPoint};
 
 use super::member::ClusterMember;
-use crate::meta::raft::{RaftHandle, RaftOptions, RecoveryPoint};
 
 /// How long a node may take to become a voter.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
+use rollcall_base::runtime::client_move::{ClientMove, MovableClient};
+use rollcall_base::runtime::messages::{Ticket, ToControl, ToCore};
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::{data, session};
 use rollcall_io::net::{CloseReason, SocketEndedBy};
-
-use crate::runtime::client_move::{ClientMove, MovableClient};
-use crate::runtime::messages::{Ticket, ToControl, ToCore};
 
 use super::Worker;
 use super::drain::ClientHandover;

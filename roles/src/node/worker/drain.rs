@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use rollcall_base::runtime::client_move::MoveTarget;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::ConnectId;
-
-use crate::runtime::client_move::MoveTarget;
 
 /// The progress of moving a set of clients.
 pub(super) struct ClientHandover {

@@ -1,10 +1,10 @@
 //! Hands a core's history to the writer thread.
 
+use rollcall_base::data::history::HistoryStore;
 use rollcall_core::history::Recorder;
 use rollcall_core::machine::Instant;
 
 use super::Worker;
-use crate::data::history::HistoryStore;
 
 impl Worker {
     /// Starts to record the history, unless it is off.

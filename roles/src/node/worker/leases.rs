@@ -1,12 +1,11 @@
 //! Carries a core's lease messages, and keeps its view of the nodes that can hold leases current.
 
+use rollcall_base::runtime::messages::{ClusterTopology, MeshMessage};
 use rollcall_core::gateway::homes::{HomeCandidate, Homes};
 use rollcall_core::gateway::leases::LeaseEvent;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::mesh::MeshAddress;
-
-use crate::runtime::messages::{ClusterTopology, MeshMessage};
-use crate::session::gateway::LeaseRoute;
+use rollcall_session::gateway::LeaseRoute;
 
 use super::Worker;
 

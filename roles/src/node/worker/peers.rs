@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use rollcall_base::runtime::messages::{ClusterTopology, MeshMessage, ToControl};
 use rollcall_core::cluster::slots::Slot;
 use rollcall_core::gateway::homes::HomeCandidate;
 use rollcall_core::gateway::leases::LeaseEvent;
@@ -13,8 +14,6 @@ use rollcall_core::support::budget::MemoryCharge;
 use rollcall_io::executor::WakeHandle;
 use rollcall_io::links::{LinkEndpoint, PeerArrival, PeerMessenger};
 use rollcall_io::mesh::MeshAddress;
-
-use crate::runtime::messages::{ClusterTopology, MeshMessage, ToControl};
 
 use super::{Worker, core_address};
 

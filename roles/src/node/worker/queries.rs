@@ -1,12 +1,11 @@
 //! Answers admin queries on a data core: one per turn, after the output to clients is flushed.
 
+use rollcall_base::runtime::messages::ToControl;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::query::{Query, QueryResult};
 use rollcall_core::session::queries::TransportInfo;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
-
-use crate::runtime::messages::ToControl;
 
 use super::{Worker, core_address};
 

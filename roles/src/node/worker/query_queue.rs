@@ -6,10 +6,9 @@
 
 use std::collections::VecDeque;
 
+use rollcall_base::runtime::messages::Ticket;
 use rollcall_core::limits;
 use rollcall_core::query::Query;
-
-use crate::runtime::messages::Ticket;
 
 /// Two FIFO queues. Each page of a listing is queued separately.
 #[derive(Debug, Default)]

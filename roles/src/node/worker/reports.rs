@@ -1,9 +1,8 @@
 //! Logs the conditions that the data shard reports, and sends the core's health to the control
 //! executor.
 
+use rollcall_base::runtime::messages::ToControl;
 use rollcall_core::data::DataReport;
-
-use crate::runtime::messages::ToControl;
 
 use super::Worker;
 

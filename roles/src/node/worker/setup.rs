@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_base::data::recovery::{CLUSTER, Journals, RecoveryError};
+use rollcall_base::runtime::change_trace::ChangeTracer;
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::{Durability, Journal, JournalOptions};
 use rollcall_core::engine::{Engine, EngineOptions};
@@ -14,12 +16,9 @@ use rollcall_core::session::{Session, SessionIdentity, SessionOptions};
 use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
 use rollcall_io::clock::Clock;
-
-use crate::data::recovery::{CLUSTER, Journals, RecoveryError};
-use crate::runtime::change_trace::ChangeTracer;
-use crate::session::bolt::ClientHandler;
-use crate::session::bolt::cancel::CancelPolicy;
-use crate::session::connections::MakeListeners;
+use rollcall_session::bolt::ClientHandler;
+use rollcall_session::bolt::cancel::CancelPolicy;
+use rollcall_session::connections::MakeListeners;
 
 /// The configuration of the engines of all cores.
 #[derive(Clone)]

@@ -5,11 +5,11 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use hyper::header::HOST;
+use rollcall_base::config::is_host_name;
 use rollcall_io::http::HttpRequest;
 use rollcall_io::log_limit::LogLimiter;
 
-use crate::admin::node::{AdminNode, NodeFacts};
-use crate::config::is_host_name;
+use crate::node::{AdminNode, NodeFacts};
 
 /// The address at which a client reaches the Bolt port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,7 +131,7 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// Rate-limited warnings about clients that cannot reach this node.
 #[derive(Debug)]
-pub(in crate::admin) struct DiscoveryWarnings {
+pub(crate) struct DiscoveryWarnings {
     empty: LogLimiter,
     unparsable: LogLimiter,
 }

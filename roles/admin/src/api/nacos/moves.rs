@@ -4,23 +4,23 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use rollcall_base::http::params::{self, Params};
+use rollcall_base::http::reply::{ApiError, text};
+use rollcall_base::runtime::client_move::{ClientMove, MoveTarget, Redirect};
 use rollcall_core::meta::balance::{Transfers, plan_transfers};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::http::HttpResponse;
 
 use super::{LOADER_FACTOR, client};
-use crate::admin::api::ApiCall;
-use crate::admin::endpoint::NacosMove;
-use crate::admin::gather;
-use crate::admin::node::{AdminNode, ClusterFacts, label};
-use crate::admin::peer_query::{AdminPeerQuery, BalanceQuery};
-use crate::http::params::{self, Params};
-use crate::http::reply::{ApiError, text};
-use crate::runtime::client_move::{ClientMove, MoveTarget, Redirect};
+use crate::api::ApiCall;
+use crate::endpoint::NacosMove;
+use crate::gather;
+use crate::node::{AdminNode, ClusterFacts, label};
+use crate::peer_query::{AdminPeerQuery, BalanceQuery};
 
 /// `reloadCurrent`, `reloadClient` and `smartReloadCluster`.
-pub(in crate::admin) async fn move_clients(
+pub(crate) async fn move_clients(
     node: &dyn AdminNode,
     call: &ApiCall,
     which: NacosMove,
@@ -104,7 +104,7 @@ async fn balance_cluster(node: &dyn AdminNode, cluster: &ClusterFacts, tolerance
 }
 
 /// Answers the query of a node that balances clients, as JSON.
-pub(in crate::admin) async fn answer(node: &dyn AdminNode, query: BalanceQuery) -> Option<Vec<u8>> {
+pub(crate) async fn answer(node: &dyn AdminNode, query: BalanceQuery) -> Option<Vec<u8>> {
     match query {
         BalanceQuery::Transfer(transfers) => {
             let clients = gather::counts(node).await.ok()?.connections;
@@ -124,11 +124,7 @@ pub(in crate::admin) async fn answer(node: &dyn AdminNode, query: BalanceQuery) 
 }
 
 /// Turns the transfers of this node, which has this many clients, into redirects.
-pub(crate) async fn redirects(
-    node: &dyn AdminNode,
-    transfers: &Transfers,
-    clients: u64,
-) -> Vec<Redirect> {
+pub async fn redirects(node: &dyn AdminNode, transfers: &Transfers, clients: u64) -> Vec<Redirect> {
     let Some(cluster) = node.cluster() else {
         return Vec::new();
     };

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_channel::oneshot;
+use rollcall_base::runtime::admin_client::AdminClient;
 use rollcall_core::limits;
 use rollcall_core::meta::centers::{Center, DISCOVERY, is_discovery};
 use rollcall_io::executor::rt;
@@ -14,10 +15,9 @@ use rollcall_io::host::random;
 use serde::Deserialize;
 
 use super::{NodeCondition, RoleNode, host_of};
-use crate::admin::Role;
-use crate::admin::node::{AdminNode, NodeFacts};
-use crate::admin::peer_query::{AdminPeerQuery, OperatorQuery};
-use crate::runtime::admin_client::AdminClient;
+use crate::Role;
+use crate::node::{AdminNode, NodeFacts};
+use crate::peer_query::{AdminPeerQuery, OperatorQuery};
 
 /// The nodes of one role, by the name of their data center.
 type CenterNodes = BTreeMap<String, Vec<RoleNode>>;
@@ -108,7 +108,7 @@ async fn look_up_through_peer(node: &dyn AdminNode, role: Role) -> Option<Center
 }
 
 /// Asks all other data centers at once. The result omits those that do not answer in time.
-pub(in crate::admin::api) async fn look_up(node: &dyn AdminNode, role: Role) -> CenterNodes {
+pub(in crate::api) async fn look_up(node: &dyn AdminNode, role: Role) -> CenterNodes {
     let (facts, centers) = (node.facts(), Center::all(&node.meta()));
     let pending = centers
         .iter()

@@ -10,8 +10,8 @@ use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::rt;
 
 use super::plan::{self, Candidate};
-use crate::admin::api::voter_list;
-use crate::admin::node::{AdminNode, ClusterFacts};
+use crate::api::voter_list;
+use crate::node::{AdminNode, ClusterFacts};
 
 /// The voters and the other members. Waits briefly for a leader, because an operator may just have
 /// stopped the last one in order to remove it.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rollcall_core::limits;
 use rollcall_core::model::names::NodeId;
 
-use crate::admin::api::nodes::host_of;
+use crate::api::nodes::host_of;
 
 /// A voter, or a member that could become one.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,18 +3,18 @@
 //! It saves with compare-and-set. After any failure it is shown again with the user's text.
 
 use maud::{Markup, html};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{self, ApiError, ChangeResult};
 use rollcall_core::auth::Permission;
 use rollcall_core::meta::config::{ConfigCondition, ConfigEntry, ConfigKey, DEFAULT_NAMESPACE};
 use rollcall_io::http::{HttpRequest, HttpResponse};
 
 use super::{TITLE, entry_link, heading, permission_notice, textarea};
-use crate::admin::auth::audit::with_detail;
-use crate::admin::configs::record::{self, DEFAULT_GROUP, KINDS};
-use crate::admin::configs::{self, ConfigEdit};
-use crate::admin::console::{PageContext, account_menu, html_response, layout, redirect};
-use crate::admin::endpoint::console_path;
-use crate::http::params::Params;
-use crate::http::reply::{self, ApiError, ChangeResult};
+use crate::auth::audit::with_detail;
+use crate::configs::record::{self, DEFAULT_GROUP, KINDS};
+use crate::configs::{self, ConfigEdit};
+use crate::console::{PageContext, account_menu, html_response, layout, redirect};
+use crate::endpoint::console_path;
 
 /// The fields of the form.
 #[derive(Clone, Copy, Default)]
@@ -114,7 +114,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
 }
 
 /// `POST /console/config/edit`.
-pub(in crate::admin) async fn save(
+pub(crate) async fn save(
     context: &PageContext<'_>,
     request: &HttpRequest,
 ) -> Result<HttpResponse, ApiError> {

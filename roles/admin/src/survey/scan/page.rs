@@ -9,15 +9,15 @@ use rollcall_core::query::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::admin::gather::unexpected_answer;
-use crate::admin::node::{AdminNode, QueryError};
-use crate::admin::peer_query::{ScanPosition, ScanRequest, ScanTable};
-use crate::admin::survey::address::AddressSearch;
-use crate::admin::survey::registration::{Registration, RegistrationKind};
+use crate::gather::unexpected_answer;
+use crate::node::{AdminNode, QueryError};
+use crate::peer_query::{ScanPosition, ScanRequest, ScanTable};
+use crate::survey::address::AddressSearch;
+use crate::survey::registration::{Registration, RegistrationKind};
 
 /// Some rows of a node.
 #[derive(Serialize, Deserialize)]
-pub(in crate::admin) struct ScanPage {
+pub(crate) struct ScanPage {
     pub(super) rows: Vec<ScanRow>,
     /// `None` after the last page.
     pub(super) next: Option<ScanPosition>,
@@ -25,7 +25,7 @@ pub(in crate::admin) struct ScanPage {
 
 /// A row of any table.
 #[derive(Serialize, Deserialize)]
-pub(in crate::admin) enum ScanRow {
+pub(crate) enum ScanRow {
     Datum(DatumRow),
     Subscribed(SubscribedRow),
     /// A registration, with an alias of its id.
@@ -54,7 +54,7 @@ fn id_bytes(id: &DataInfoId) -> usize {
 }
 
 /// The next page. It ends after a fixed number of queries to the cores, so it may be empty.
-pub(in crate::admin) async fn local_page(
+pub(crate) async fn local_page(
     node: &dyn AdminNode,
     request: &ScanRequest,
 ) -> Result<ScanPage, QueryError> {

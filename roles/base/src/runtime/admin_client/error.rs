@@ -31,19 +31,19 @@ pub enum Error {
 
 impl Error {
     /// Whether this is how a node fails while it restarts. Long-running commands retry such a request.
-    pub(crate) fn is_transient(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         matches!(self, Self::Unreached(..) | Self::Unavailable(_))
     }
 
     /// The same failure, with what it means for a command of several steps.
-    pub(crate) fn with_consequence(&self, consequence: &str) -> Self {
+    pub fn with_consequence(&self, consequence: &str) -> Self {
         let mut lines = self.lines();
         lines.push(consequence.to_owned());
         Self::Explained(lines)
     }
 
     /// The lines that a command prints.
-    pub(crate) fn lines(&self) -> Vec<String> {
+    pub fn lines(&self) -> Vec<String> {
         match self {
             Self::Explained(lines) => lines.clone(),
             _ => vec![self.to_string()],

@@ -21,9 +21,9 @@ const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
 /// A complete response.
 #[derive(Debug)]
-pub(crate) struct AdminResponse {
+pub struct AdminResponse {
     /// The HTTP status code.
-    pub(crate) status: u16,
+    pub status: u16,
     body: String,
     /// Where the node serves the paths that this port does not.
     pub(super) hint: Option<PortHint>,
@@ -94,7 +94,7 @@ impl AdminResponse {
     }
 
     /// The body, if the node carried out the request for `path`. Otherwise an error that says what to do.
-    pub(crate) fn accept(self, client: &AdminClient, path: &str) -> Result<String, Error> {
+    pub fn accept(self, client: &AdminClient, path: &str) -> Result<String, Error> {
         let success = self.failure_fields().success;
         if self.status == 200 && success.is_none_or(|it| it == true) {
             return Ok(self.body);
@@ -109,7 +109,7 @@ impl AdminResponse {
     }
 
     /// The node's explanation of a failure.
-    pub(crate) fn message(&self) -> Option<String> {
+    pub fn message(&self) -> Option<String> {
         let message = self.failure_fields().message?;
         message
             .as_str()
@@ -118,7 +118,7 @@ impl AdminResponse {
     }
 
     /// The start of the body, for an error.
-    pub(crate) fn excerpt(&self) -> String {
+    pub fn excerpt(&self) -> String {
         quoted(self.body.trim())
     }
 

@@ -18,17 +18,22 @@ static RESERVED_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// A query, and who asks it. The answer shows only what the caller may see.
 #[derive(Debug)]
-pub(crate) struct CatalogRequest {
-    pub(crate) query: CatalogQuery,
-    pub(crate) api: ToolApi,
-    pub(crate) caller: Caller,
-    pub(crate) guard: Guard,
-    pub(crate) visibility: Visibility,
+pub struct CatalogRequest {
+    /// What the tool asks for.
+    pub query: CatalogQuery,
+    /// The API whose response format the tool expects.
+    pub api: ToolApi,
+    /// The client that asks.
+    pub caller: Caller,
+    /// The access keys that decide what the caller may see.
+    pub guard: Guard,
+    /// Which publishers are visible across protocols.
+    pub visibility: Visibility,
 }
 
 /// What a tool asks for. Namespaces are as the request names them.
 #[derive(Debug)]
-pub(crate) enum CatalogQuery {
+pub enum CatalogQuery {
     /// One page of a namespace's services.
     Services(ServiceSearch),
     /// The names that match, in one namespace or in all.
@@ -43,13 +48,18 @@ pub(crate) enum CatalogQuery {
     Instances(InstanceSearch),
     /// One page of a service's subscribers.
     Subscribers {
+        /// The service whose subscribers are listed.
         service: DataInfoId,
+        /// The page to return.
         page: NacosPage,
+        /// Whether subscribers on other nodes are left out.
         is_this_node_only: bool,
     },
     /// Prometheus's targets, optionally of one namespace and one service name.
     Targets {
+        /// `None` selects all namespaces.
         namespace: Option<String>,
+        /// `None` selects all services.
         name: Option<String>,
     },
     /// The numbers of services, instances and clients.
@@ -72,12 +82,12 @@ pub(crate) enum CatalogQuery {
 
 impl CatalogQuery {
     /// Whether the answer needs a commit.
-    pub(crate) fn is_write(&self) -> bool {
+    pub fn is_write(&self) -> bool {
         matches!(self, Self::SetSwitch(..) | Self::ChangeNamespace(..))
     }
 
     /// Whether the answer may need a pass over all services or all clients.
-    pub(crate) fn is_scan(&self) -> bool {
+    pub fn is_scan(&self) -> bool {
         matches!(
             self,
             Self::Services(_)
@@ -94,28 +104,39 @@ impl CatalogQuery {
 
 /// Selects services for the catalog.
 #[derive(Debug)]
-pub(crate) struct ServiceSearch {
-    pub(crate) namespace: String,
-    pub(crate) group: NamePattern,
-    pub(crate) name: NamePattern,
-    pub(crate) skips_empty: bool,
-    pub(crate) has_instances: bool,
-    pub(crate) page: NacosPage,
+pub struct ServiceSearch {
+    /// The namespace to search.
+    pub namespace: String,
+    /// The pattern that the group must match.
+    pub group: NamePattern,
+    /// The pattern that the service name must match.
+    pub name: NamePattern,
+    /// Whether services without instances are left out.
+    pub skips_empty: bool,
+    /// Whether the response includes the instances of each service.
+    pub has_instances: bool,
+    /// The page to return.
+    pub page: NacosPage,
 }
 
 /// Selects instances for the catalog. `None` matches everything.
 #[derive(Debug)]
-pub(crate) struct InstanceSearch {
-    pub(crate) service: DataInfoId,
-    pub(crate) cluster: Option<String>,
-    pub(crate) healthy: Option<bool>,
-    pub(crate) enabled: Option<bool>,
-    pub(crate) page: NacosPage,
+pub struct InstanceSearch {
+    /// The service whose instances are listed.
+    pub service: DataInfoId,
+    /// Selects the instances of one Nacos cluster.
+    pub cluster: Option<String>,
+    /// Selects healthy or unhealthy instances.
+    pub healthy: Option<bool>,
+    /// Selects enabled or disabled instances.
+    pub enabled: Option<bool>,
+    /// The page to return.
+    pub page: NacosPage,
 }
 
 /// Selects nodes, and what is shown of them.
 #[derive(Debug)]
-pub(crate) enum MemberSelection {
+pub enum MemberSelection {
     /// Those whose address has this prefix, and that are in this state.
     Matching(String, Option<&'static str>),
     /// The addresses of those that are up.
@@ -128,36 +149,48 @@ pub(crate) enum MemberSelection {
 
 /// A change of what is stored about a namespace.
 #[derive(Debug)]
-pub(crate) enum NamespaceChange {
+pub enum NamespaceChange {
+    /// Creates the namespace.
     Create(NamespaceInfo),
+    /// Replaces its display name and description.
     Edit(NamespaceInfo),
+    /// Removes the stored namespace.
     Remove,
 }
 
 /// A refusal, and the error code that Nacos has for it in v2 and v3.
 #[derive(Debug)]
-pub(crate) struct ToolError {
-    pub(crate) refusal: Refusal,
+pub struct ToolError {
+    /// Why the request is refused.
+    pub refusal: Refusal,
     /// `None` if the kind of the refusal decides.
-    pub(crate) code: Option<ToolErrorCode>,
+    pub code: Option<ToolErrorCode>,
 }
 
 /// The error codes of Nacos that are more specific than an HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ToolErrorCode {
+pub enum ToolErrorCode {
+    /// A required parameter is missing.
     ParameterMissing,
+    /// The service to create already exists.
     ServiceExists,
+    /// The service does not exist.
     NoService,
+    /// The service to remove still has instances.
     ServiceNotEmpty,
+    /// The namespace is malformed.
     InvalidNamespace,
+    /// The namespace does not exist.
     NoNamespace,
+    /// The namespace to create already exists.
     NamespaceExists,
+    /// The requested node state is unknown.
     InvalidState,
 }
 
 impl ToolErrorCode {
     /// An error with this code.
-    pub(crate) fn error(self, message: impl Into<String>) -> ToolError {
+    pub fn error(self, message: impl Into<String>) -> ToolError {
         let kind = match self {
             Self::NoService | Self::NoNamespace => RefusalKind::NotFound,
             _ => RefusalKind::Malformed,
@@ -178,19 +211,20 @@ impl From<Refusal> for ToolError {
 
 /// A JSON value in pieces that a core can send without long pauses.
 #[derive(Debug)]
-pub(crate) struct CatalogBody {
-    pub(crate) pieces: Vec<Bytes>,
+pub struct CatalogBody {
+    /// The JSON text, in the order in which it is sent.
+    pub pieces: Vec<Bytes>,
     /// Must be kept until the pieces are sent.
-    pub(crate) memory: ResponseMemory,
+    pub memory: ResponseMemory,
 }
 
 /// One response's share of [`limits::CATALOG_RESPONSE_BYTES_MAX`], which is released on drop.
 #[derive(Debug, Default)]
-pub(crate) struct ResponseMemory(Cell<usize>);
+pub struct ResponseMemory(Cell<usize>);
 
 impl ResponseMemory {
     /// Grows the share. A small response always fits, because its connection accounts for it.
-    pub(crate) fn reserve(&self, bytes: usize) -> Result<(), Refusal> {
+    pub fn reserve(&self, bytes: usize) -> Result<(), Refusal> {
         self.0.update(|own| own + bytes);
         let total = RESERVED_BYTES.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let (own, limit) = (self.0.get(), limits::CATALOG_RESPONSE_BYTES_MAX);

@@ -11,8 +11,8 @@ use rollcall_core::meta::config::ConfigBatch;
 use tempfile::TempDir;
 
 use super::*;
-use crate::meta::database::FORMAT_KEY;
-use crate::meta::database::tests::SmallFileSystem;
+use crate::database::FORMAT_KEY;
+use crate::database::tests::SmallFileSystem;
 
 const NODE: u64 = 0x0123_4567_89ab_cdef;
 

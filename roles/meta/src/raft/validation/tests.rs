@@ -18,7 +18,7 @@ use super::super::storage::RaftDirectory;
 use super::super::timings::RaftTimings;
 use super::super::types::{LogEntry, RaftSnapshotMeta};
 use super::*;
-use crate::meta::database::encode;
+use crate::database::encode;
 
 const ME: u64 = 1;
 const LEADER: u64 = 2;

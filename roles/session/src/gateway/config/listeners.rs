@@ -18,7 +18,7 @@ use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use crate::session::gateway::{Gateway, GatewayConnection};
+use crate::gateway::{Gateway, GatewayConnection};
 
 #[derive(Default)]
 pub(super) struct ListenerDriver {
@@ -202,11 +202,12 @@ impl Gateway {
     }
 
     /// Applies a change of the access keys to the listeners.
-    pub(in crate::session::gateway) fn revoke_config_listeners(&self) {
+    pub(in crate::gateway) fn revoke_config_listeners(&self) {
         self.update_listeners(|table| table.on_keys_changed(&self.guard.borrow()));
     }
 
-    pub(crate) fn add_config_stats(&self, stats: &mut Stats) {
+    /// Reports this core's config listeners and long polls in `stats`.
+    pub fn add_config_stats(&self, stats: &mut Stats) {
         let driver = &self.configs.listeners;
         stats.config_listeners = driver.table.borrow().listen_count() as u64;
         stats.config_long_polls = driver.polls.borrow().len() as u64;

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::HeaderValue;
+use rollcall_base::http::reply;
 use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::config::{ConfigOutcome, kind_of};
 use rollcall_core::meta::config::ConfigEntry;
 use rollcall_io::http::{HttpResponse, http_date};
 use serde_json::{Value, json};
 
-use crate::http::reply;
-use crate::session::nacos::Nacos;
-use crate::session::nacos::http::RoutedRequest;
-use crate::session::nacos::versions::{ApiVersion, NacosHttpResult};
+use crate::nacos::Nacos;
+use crate::nacos::http::RoutedRequest;
+use crate::nacos::versions::{ApiVersion, NacosHttpResult};
 
 use super::responses::{coded_response, success_response, summary, text_response, uncached};
 use super::{CONFLICT, ConfigOperation, NOT_FOUND, parameters};

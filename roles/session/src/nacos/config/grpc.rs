@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rollcall_base::config::redaction::redact_echo;
 use rollcall_core::gateway::config::{ConfigOutcome, kind_of, unsupported};
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::limits;
@@ -16,9 +17,8 @@ use rollcall_core::protocol::nacos::config::{ConfigAction, ConfigName, ConfigReq
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use crate::config::redaction::redact_echo;
-use crate::session::gateway::GatewayConnection;
-use crate::session::nacos::Nacos;
+use crate::gateway::GatewayConnection;
+use crate::nacos::Nacos;
 
 use super::{CONFLICT, NOT_FOUND};
 
@@ -30,7 +30,7 @@ const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The encoded entries that were queried lately. All listeners fetch an entry right after its change.
 #[derive(Default)]
-pub(in crate::session::nacos) struct QueryCache {
+pub(in crate::nacos) struct QueryCache {
     encoded: RefCell<BTreeMap<ConfigKey, (Arc<ConfigEntry>, Bytes)>>,
     bytes: Cell<usize>,
 }
@@ -58,7 +58,7 @@ impl QueryCache {
         encoded
     }
 
-    pub(in crate::session::nacos) fn clear(&self) {
+    pub(in crate::nacos) fn clear(&self) {
         self.encoded.take();
         self.bytes.set(0);
     }
@@ -66,7 +66,7 @@ impl QueryCache {
 
 impl Nacos {
     /// Handles a call. A refusal gets the response type of its request.
-    pub(in crate::session::nacos) async fn on_config_call(
+    pub(in crate::nacos) async fn on_config_call(
         &self,
         connection: &GatewayConnection,
         caller: &Caller,

@@ -4,6 +4,7 @@
 use std::mem;
 use std::sync::Arc;
 
+use rollcall_base::http::reply;
 use rollcall_core::gateway::config::{ConfigFilter, ConfigSearch};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
@@ -13,10 +14,9 @@ use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse, Sink};
 use serde_json::Value;
 
-use crate::http::reply;
-use crate::session::nacos::Nacos;
-use crate::session::nacos::http::{RoutedRequest, malformed};
-use crate::session::nacos::versions::ApiVersion;
+use crate::nacos::Nacos;
+use crate::nacos::http::{RoutedRequest, malformed};
+use crate::nacos::versions::ApiVersion;
 
 use super::parameters::{group_parameter, namespace, text};
 use super::responses::{summary, uncached};

@@ -5,16 +5,16 @@ use std::rc::Rc;
 
 use hyper::StatusCode;
 use hyper::header::{CONNECTION, HeaderValue};
+use rollcall_base::config::redaction::redact_echo;
 use rollcall_core::gateway::{Protocol, Refusal};
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::config::{ConfigName, long_poll};
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse};
 
-use crate::config::redaction::redact_echo;
-use crate::session::gateway::{Gateway, HttpError};
-use crate::session::nacos::Nacos;
-use crate::session::nacos::http::{RoutedRequest, malformed};
+use crate::gateway::{Gateway, HttpError};
+use crate::nacos::Nacos;
+use crate::nacos::http::{RoutedRequest, malformed};
 
 use super::parameters::header;
 use super::responses::{text_response, uncached};

@@ -6,9 +6,9 @@ use rollcall_core::gateway::Protocol;
 use rollcall_core::protocol::nacos::config::{self, ConfigName, ConfigPublish};
 use rollcall_io::http::HttpResponse;
 
-use crate::session::nacos::Nacos;
-use crate::session::nacos::http::{RoutedRequest, malformed};
-use crate::session::nacos::versions::ApiVersion;
+use crate::nacos::Nacos;
+use crate::nacos::http::{RoutedRequest, malformed};
+use crate::nacos::versions::ApiVersion;
 
 use super::ConfigOperation;
 use super::responses::{coded_response, text_response};

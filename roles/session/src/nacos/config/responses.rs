@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{CACHE_CONTROL, EXPIRES, HeaderValue, PRAGMA};
+use rollcall_base::http::reply;
 use rollcall_core::gateway::config::kind_of;
 use rollcall_core::meta::config::{ConfigEntry, ConfigKey};
 use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
-use crate::http::reply;
-use crate::session::nacos::versions::ApiVersion;
+use crate::nacos::versions::ApiVersion;
 
 /// Text in UTF-8. Content always has this type, so that a browser never runs an HTML entry.
 const UTF8_TEXT: &str = "text/plain;charset=UTF-8";

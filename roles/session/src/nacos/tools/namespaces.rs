@@ -1,5 +1,8 @@
 //! The requests about namespaces. v1 has one path for all of them, and its own parameter names.
 
+use rollcall_base::runtime::messages::catalog::{
+    CatalogQuery, NamespaceChange, ToolError, ToolErrorCode,
+};
 use rollcall_core::gateway::check_name;
 use rollcall_core::protocol::nacos::Form;
 use rollcall_core::protocol::nacos::tools::ToolApi;
@@ -7,9 +10,8 @@ use rollcall_core::protocol::nacos::tools::namespaces::{NamespaceInfo, new_id};
 use rollcall_io::host;
 use rollcall_io::http::HttpResponse;
 
-use crate::runtime::messages::catalog::{CatalogQuery, NamespaceChange, ToolError, ToolErrorCode};
-use crate::session::nacos::Nacos;
-use crate::session::nacos::http::RoutedRequest;
+use crate::nacos::Nacos;
+use crate::nacos::http::RoutedRequest;
 
 use super::queries::required;
 use super::responses::Wrapper;

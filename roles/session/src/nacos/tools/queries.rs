@@ -1,16 +1,16 @@
 //! Parses the requests that read the catalog.
 
 use percent_encoding::percent_decode_str;
+use rollcall_base::runtime::messages::catalog::{
+    CatalogQuery, InstanceSearch, MemberSelection, ServiceSearch, ToolError, ToolErrorCode,
+};
 use rollcall_core::gateway::{Refusal, check_name, check_service};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::tools::nodes::MEMBER_STATES;
 use rollcall_core::protocol::nacos::tools::{NacosPage, NamePattern, ToolApi};
 use rollcall_core::protocol::nacos::{Form, NacosService};
 
-use crate::runtime::messages::catalog::{
-    CatalogQuery, InstanceSearch, MemberSelection, ServiceSearch, ToolError, ToolErrorCode,
-};
-use crate::session::nacos::http::malformed;
+use crate::nacos::http::malformed;
 
 /// The page size of a request that names none.
 const PAGE_SIZE: usize = 100;

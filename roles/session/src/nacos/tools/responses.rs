@@ -2,6 +2,9 @@
 
 use bytes::Bytes;
 use hyper::StatusCode;
+use rollcall_base::config::redaction::redact_echo;
+use rollcall_base::http::reply;
+use rollcall_base::runtime::messages::catalog::{CatalogBody, ToolErrorCode};
 use rollcall_core::gateway::Refusal;
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::tools::ToolApi;
@@ -9,10 +12,6 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted};
 use serde_json::{Value, json};
-
-use crate::config::redaction::redact_echo;
-use crate::http::reply;
-use crate::runtime::messages::catalog::{CatalogBody, ToolErrorCode};
 
 /// What surrounds the data of a response.
 #[derive(Clone, Copy)]

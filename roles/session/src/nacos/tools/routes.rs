@@ -1,12 +1,12 @@
 //! The paths that tools use, and their operations.
 
-use crate::session::nacos::route_table::Route;
+use crate::nacos::route_table::Route;
 
 use ToolOperation::*;
 
 /// What a request of a tool asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::session::nacos) enum ToolOperation {
+pub(in crate::nacos) enum ToolOperation {
     GetService,
     CreateService,
     EditService,
@@ -41,7 +41,7 @@ pub(in crate::session::nacos) enum ToolOperation {
 }
 
 #[rustfmt::skip]
-pub(in crate::session::nacos) static ROUTES: &[Route<ToolOperation>] = &[
+pub(in crate::nacos) static ROUTES: &[Route<ToolOperation>] = &[
     // Services.
     Route::new("GET", "/nacos/v1/ns/service", GetService),
     Route::new("POST", "/nacos/v1/ns/service", CreateService),

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use rollcall_core::limits;
 use rollcall_core::meta::consensus::ConsensusEvent;
+use rollcall_meta::database::decode;
 
-use crate::meta::database::decode;
 use crate::node::membership::messages::{Payload, PayloadContent, Wanted};
 
 /// The received part of one payload.
@@ -94,9 +94,9 @@ impl PieceSize {
 mod tests {
     use rollcall_core::meta::cluster::ClusterState;
     use rollcall_core::meta::consensus::LogIndex;
+    use rollcall_meta::database::encode;
 
     use super::*;
-    use crate::meta::database::encode;
 
     fn snapshot(index: u64) -> (Payload, Vec<u8>) {
         let encoded = encode(&ClusterState::default());

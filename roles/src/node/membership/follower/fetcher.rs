@@ -11,10 +11,10 @@ use rollcall_core::meta::consensus::{ConsensusEvent, LogIndex};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
+use rollcall_meta::database::{decode, encode};
 
 use super::download::{Download, PieceSize};
 use super::{FollowerState, POLL_PAUSE, RETRY_INTERVAL};
-use crate::meta::database::{decode, encode};
 use crate::node::membership::messages::{
     ClusterChanges, FOLLOW, FollowRequest, FollowResponse, Payload, PayloadContent, TRANSFER,
     TransferRequest, TransferResponse, Wanted,

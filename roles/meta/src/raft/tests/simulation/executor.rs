@@ -31,7 +31,7 @@ thread_local! {
 type Ready = Arc<Mutex<BTreeSet<u64>>>;
 
 /// Runs the nodes of one simulation.
-pub(in crate::meta::raft::tests) struct Executor {
+pub(in crate::raft::tests) struct Executor {
     now: Cell<Duration>,
     rng: RefCell<StdRng>,
     /// The number of tasks and timers created so far. The next field is its value when time last
@@ -72,7 +72,7 @@ impl Executor {
     }
 
     /// The executor of this thread, if a simulation is running.
-    pub(in crate::meta::raft::tests) fn running() -> Option<Rc<Self>> {
+    pub(in crate::raft::tests) fn running() -> Option<Rc<Self>> {
         RUNNING.with_borrow(Clone::clone)
     }
 
@@ -146,7 +146,7 @@ impl Executor {
     }
 
     /// Spawns a task for the running node.
-    pub(in crate::meta::raft::tests) fn spawn(&self, future: impl Future<Output = ()> + 'static) {
+    pub(in crate::raft::tests) fn spawn(&self, future: impl Future<Output = ()> + 'static) {
         self.spawn_at(self.node.get(), future);
     }
 
@@ -182,12 +182,12 @@ impl Executor {
         self.frozen.borrow().contains(&node)
     }
 
-    pub(in crate::meta::raft::tests) fn now(&self) -> Duration {
+    pub(in crate::raft::tests) fn now(&self) -> Duration {
         self.now.get()
     }
 
     /// Completes only when its own timer fires, not as soon as the clock passes its deadline.
-    pub(in crate::meta::raft::tests) fn sleep(self: Rc<Self>, duration: Duration) -> Sleep {
+    pub(in crate::raft::tests) fn sleep(self: Rc<Self>, duration: Duration) -> Sleep {
         let key = (self.now() + duration, self.next_id());
         let timer = Timer {
             node: self.node.get(),
@@ -197,7 +197,7 @@ impl Executor {
         Sleep(key, self)
     }
 
-    pub(in crate::meta::raft::tests) fn random(&self) -> u64 {
+    pub(in crate::raft::tests) fn random(&self) -> u64 {
         self.rng.borrow_mut().r#gen()
     }
 
@@ -257,7 +257,7 @@ impl Wake for Woken {
     }
 }
 
-pub(in crate::meta::raft::tests) struct Sleep((Duration, u64), Rc<Executor>);
+pub(in crate::raft::tests) struct Sleep((Duration, u64), Rc<Executor>);
 
 impl Future for Sleep {
     type Output = ();

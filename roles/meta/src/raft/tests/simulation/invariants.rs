@@ -12,7 +12,7 @@ use super::super::super::network::{RaftRequest, RaftResponse};
 use super::super::super::types::LogId;
 use super::super::world::RecordedState;
 use super::world::Node;
-use crate::meta::database::encode;
+use crate::database::encode;
 
 /// The history that the invariants need.
 #[derive(Default)]

@@ -26,7 +26,7 @@ use super::executor::{Executor, WORLD};
 use super::invariants::RaftInvariants;
 use super::network::{Network, SimRaftPeers};
 use super::storage::SimStorage;
-use crate::meta::database::decode;
+use crate::database::decode;
 
 pub(super) type Node = RaftNode<SimRaftPeers>;
 pub(super) type Member = RaftMember<SimRaftPeers, SimRaftStorage>;
