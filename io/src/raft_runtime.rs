@@ -96,6 +96,7 @@ impl AsyncRuntime for ExecutorRuntime {
         T: Future + 'static,
         T::Output: 'static,
     {
+        let future: Pin<Box<dyn Future<Output = T::Output>>> = Box::pin(future);
         JoinHandle(runtime::spawn(future))
     }
 

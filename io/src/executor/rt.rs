@@ -22,8 +22,11 @@ thread_local! {
 /// The task is scheduled, never run on the caller's stack, so it cannot conflict with a borrow that
 /// the caller holds.
 pub fn spawn(future: impl Future<Output = ()> + 'static) {
-    // Boxed, because an async block would hold two copies of the future.
-    let mut future = Box::pin(future);
+    spawn_boxed(Box::pin(future));
+}
+
+/// Not generic, so that the task code of both runtimes is compiled once for all tasks.
+fn spawn_boxed(mut future: Pin<Box<dyn Future<Output = ()>>>) {
     spawn_untracked(poll_fn(move |context| {
         OTHERS_RAN.set(true);
         future.as_mut().poll(context)

@@ -27,6 +27,8 @@ impl<T> Future for TaskHandle<T> {
 }
 
 /// Schedules a task. It never starts inside the caller's stack, as it would with glommio's `spawn_local`, so the caller may hold borrows.
+///
+/// The task code of both runtimes is compiled for each `T`, so generic callers pass a boxed `dyn Future`.
 pub(crate) fn spawn<T: Future + 'static>(future: T) -> TaskHandle<T::Output> {
     match RuntimeBackend::current() {
         RuntimeBackend::IoUring(_) => {
