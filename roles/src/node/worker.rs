@@ -211,7 +211,7 @@ impl Worker {
         // Disconnects and some requests cause messages to other cores that no credit bounds and
         // that must not be dropped.
         if self.transport.mesh.has_room() && !self.is_deferring_flush {
-            worked |= self.frontends.bolt.poll(self.now(), &mut self.handler);
+            worked |= self.handler.poll(self.now(), &mut self.frontends.bolt);
             worked |= self.frontends.apis.nacos.poll_grpc(self.now());
         }
         worked |= self.poll_dns();
@@ -264,7 +264,7 @@ impl Worker {
         self.is_deferring_flush =
             shares_cpu && has_forwarded && !self.is_deferring_flush && !is_stopping;
         if !self.is_deferring_flush {
-            self.frontends.bolt.flush();
+            ClientHandler::flush(&mut self.frontends.bolt);
             self.frontends.apis.nacos.flush();
         }
         let mut worked = self.transport.mesh.flush() || self.is_deferring_flush;
