@@ -197,7 +197,8 @@ mod tests {
             .map(|(key, value)| (format!("ROLLCALL__{key}"), (*value).to_owned()));
         let config = Config::load_for_command(None, variables, []).expect("valid values");
         let nodes = clients(&[http.to_owned()], &config, listener).into_iter();
-        nodes.map(|it| it.address).collect::<Vec<_>>().join(" ")
+        let addresses: Vec<_> = nodes.map(|it| it.address.clone()).collect();
+        addresses.join(" ")
     }
 
     #[test]

@@ -305,6 +305,7 @@ pub(crate) fn permission_denied(needs: AdminRole) -> ApiError {
 mod tests {
     use hyper::Method;
     use rollcall_base::config::Config;
+    use rollcall_core::cluster::link::Secret;
     use rollcall_core::meta::MetaCommand;
 
     use super::*;

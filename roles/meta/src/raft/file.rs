@@ -375,7 +375,7 @@ impl RaftFile {
     }
 
     /// Deletes the Raft state of a node that has stopped being a voter.
-    pub(crate) fn remove(directory: &Path) -> io::Result<()> {
+    pub fn remove(directory: &Path) -> io::Result<()> {
         // The owner file goes first. Without it, a missing Raft file is not an error.
         [OWNER_FILE, SPEC.file]
             .into_iter()
