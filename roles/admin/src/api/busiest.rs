@@ -21,7 +21,7 @@ pub struct BusiestServices {
     /// The services, highest change rate first.
     pub services: Vec<BusyService>,
     /// The nodes that did not respond.
-    pub(crate) silent: Vec<String>,
+    pub silent: Vec<String>,
 }
 
 /// A service that changed recently.
