@@ -320,6 +320,22 @@ fn imports_point_down() {
 }
 
 #[test]
+fn the_feature_crate_has_the_dependencies_of_the_roles() {
+    let crates = SERVER.iter().map(|it| it.trim_end_matches("/src/"));
+    let roles = crates.filter(|it| it.starts_with("roles"));
+    let mut expected: Vec<_> = roles.flat_map(dependencies).collect();
+    expected.retain(|name| !name.starts_with("rollcall") && name != "#");
+    expected.sort();
+    expected.dedup();
+
+    assert_eq!(
+        dependencies("bench/features"),
+        expected,
+        "update bench/features/Cargo.toml"
+    );
+}
+
+#[test]
 fn the_top_level_is_the_owners() {
     let entries = fs::read_dir(root()).expect("the repository");
     let names = entries.map(|entry| {
