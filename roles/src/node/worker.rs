@@ -17,6 +17,8 @@ pub(crate) mod setup;
 
 use std::rc::Rc;
 
+use rollcall_base::data::history::HistoryStore;
+use rollcall_base::runtime::messages::{MeshMessage, ToControl};
 use rollcall_core::data::{self, journal::DiskFailure};
 use rollcall_core::engine::{ClientEffect, FederationEffect};
 use rollcall_core::gateway::leases::LeaseEvent;
@@ -30,14 +32,11 @@ use rollcall_io::executor::Wakeup;
 use rollcall_io::file::{AsyncDirectory, DiskErrorKind};
 use rollcall_io::mesh::{Mesh, MeshAddress};
 use rollcall_io::net::Net;
-
-use crate::data::history::HistoryStore;
-use crate::runtime::messages::{MeshMessage, ToControl};
-use crate::session::apis::ClientApis;
-use crate::session::bolt::cancel::CancelPolicy;
-use crate::session::bolt::{Bolt, ClientHandler};
-use crate::session::dns::Dns;
-use crate::session::federation::Federation;
+use rollcall_session::apis::ClientApis;
+use rollcall_session::bolt::cancel::CancelPolicy;
+use rollcall_session::bolt::{Bolt, ClientHandler};
+use rollcall_session::dns::Dns;
+use rollcall_session::federation::Federation;
 
 use drain::ClientHandover;
 pub(crate) use peers::CoreLinks;
@@ -212,7 +211,7 @@ impl Worker {
         // Disconnects and some requests cause messages to other cores that no credit bounds and
         // that must not be dropped.
         if self.transport.mesh.has_room() && !self.is_deferring_flush {
-            worked |= self.frontends.bolt.poll(self.now(), &mut self.handler);
+            worked |= self.handler.poll(self.now(), &mut self.frontends.bolt);
             worked |= self.frontends.apis.nacos.poll_grpc(self.now());
         }
         worked |= self.poll_dns();
@@ -265,7 +264,7 @@ impl Worker {
         self.is_deferring_flush =
             shares_cpu && has_forwarded && !self.is_deferring_flush && !is_stopping;
         if !self.is_deferring_flush {
-            self.frontends.bolt.flush();
+            ClientHandler::flush(&mut self.frontends.bolt);
             self.frontends.apis.nacos.flush();
         }
         let mut worked = self.transport.mesh.flush() || self.is_deferring_flush;

@@ -1,0 +1,81 @@
+//! The handlers of the admin API, one module per resource.
+
+mod address_lists;
+pub(super) mod backup;
+pub(super) mod busiest;
+pub(super) mod centers;
+pub(super) mod clients;
+pub(super) mod cluster;
+pub(super) mod configs;
+pub(super) mod data;
+pub(super) mod discovery;
+mod format;
+pub(super) mod health;
+pub(super) mod instances;
+pub(super) mod json;
+pub(super) mod keys;
+pub(super) mod links;
+pub(super) mod load;
+pub(super) mod meta;
+pub(super) mod nacos;
+pub(super) mod nodes;
+mod openness;
+pub mod peer_queries;
+pub(super) mod search;
+pub(super) mod services;
+pub(super) mod session;
+pub(super) mod session_nodes;
+pub(super) mod switches;
+pub(super) mod time_scale;
+mod voter_list;
+pub(super) mod voters;
+
+use std::rc::Rc;
+
+use hyper::HeaderMap;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::auth::{AccessKey, AdminRole};
+use rollcall_core::meta::centers::Center;
+use rollcall_core::model::names::DataInfoId;
+use rollcall_io::http::HttpRequest;
+
+use crate::auth::access::permission_denied;
+use crate::auth::config_rights::ConfigRights;
+use discovery::DiscoveryWarnings;
+
+/// An admitted request, as a handler receives it.
+pub(super) struct ApiCall {
+    pub(super) request: HttpRequest,
+    /// The path segment that matched the route's `{…}`.
+    pub(super) capture: String,
+    /// The caller's admin role.
+    pub(super) admin_role: AdminRole,
+    /// Who sent a change, for the history. Empty for other requests.
+    pub(super) caller: String,
+    pub(super) configs: ConfigRights,
+    pub(super) params: Params,
+    pub(super) warnings: Rc<DiscoveryWarnings>,
+}
+
+impl ApiCall {
+    fn headers(&self) -> &HeaderMap {
+        &self.request.head.headers
+    }
+
+    /// Checks that the caller may set this value. Access keys and remote data centers are stored as
+    /// values, and need the same role as `/api/access` and `/api/centers`.
+    fn check_may_set(&self, id: &DataInfoId) -> Result<(), ApiError> {
+        let is_reserved = AccessKey::is_key_id(id) || Center::is_center_id(id);
+        if is_reserved && self.admin_role < AdminRole::Administer {
+            Err(permission_denied(AdminRole::Administer))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether the caller may see registration ids. An id is enough to cancel a registration.
+    fn may_see_ids(&self) -> bool {
+        self.admin_role >= AdminRole::Operate
+    }
+}

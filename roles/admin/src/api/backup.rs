@@ -1,0 +1,282 @@
+//! Backup and restore of the operator settings and the configuration entries as one JSON document.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::http::params;
+use rollcall_base::http::reply::{self, ApiError};
+use rollcall_core::auth::AccessKey;
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::meta::cluster_settings::is_record;
+use rollcall_core::meta::config::{ConfigCommand, ConfigStore};
+use rollcall_core::meta::overrides::is_override_id;
+use rollcall_core::meta::{MetaCommand, MetaState, OffApp, OffClient, Switch, replicas_id};
+use rollcall_core::model::names::DataInfoId;
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
+use serde::{Deserialize, Serialize};
+
+use super::{ApiCall, meta, openness};
+use crate::auth::audit::with_detail;
+use crate::configs::import::audit_detail;
+use crate::configs::record::{self, ConfigRecord};
+use crate::node::AdminNode;
+
+/// How much of a backup is encoded at a time.
+const CHUNK_BYTES: usize = 256 << 10;
+/// The pause after each chunk, in which the executor renews leases and serves other requests.
+const CHUNK_PAUSE: Duration = Duration::from_millis(1);
+
+/// All operator settings. Switches, the blacklist and the replica count are stored as values.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+struct Backup {
+    values: Vec<BackupValue>,
+    clients_off: Vec<DisabledClient>,
+    configs: Vec<ConfigRecord>,
+    /// The sections that the backup's author could not read.
+    #[serde(rename = "omitted")]
+    _omitted: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct BackupValue {
+    data_id: String,
+    instance_id: String,
+    group: String,
+    data: String,
+    /// The lowest version to store. Only a value from another registry has one.
+    #[serde(default, skip_serializing)]
+    version: i64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct DisabledClient {
+    /// The address, and whether its publishers, subscribers or both are disabled.
+    #[serde(flatten)]
+    client: OffClient,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    app: Option<String>,
+}
+
+/// `GET /api/operators?configs=`: the settings as they are now, encoded while they are sent.
+pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let configs = included_configs(node, call)?;
+    let (values, clients) = {
+        let meta = node.meta();
+        (stored_values(&meta), disabled_clients(&meta))
+    };
+    let values = values.into_iter().map(|(id, data)| BackupValue {
+        data_id: id.data_id().to_owned(),
+        instance_id: id.instance_id().to_owned(),
+        group: id.group().to_owned(),
+        data: data.to_string(),
+        version: 0,
+    });
+    let clients = clients.into_iter().map(|off| DisabledClient {
+        client: off.client,
+        app: off.app.map(|app| app.to_string()),
+    });
+    let body = HttpBody::produced(async move |sink| {
+        let mut out = BackupWriter {
+            sink,
+            buffer: Vec::new(),
+            started_at: Clock::monotonic(),
+        };
+        out.write_list("{\"values\":[", values).await?;
+        out.write_list("],\"clientsOff\":[", clients).await?;
+        match &configs {
+            // A release without configuration entries refuses even an empty section.
+            Some(configs) if configs.is_empty() => {}
+            Some(configs) => {
+                let records = configs.iter().map(|entry| ConfigRecord::of(entry));
+                out.write_list("],\"configs\":[", records).await?;
+            }
+            None => {
+                out.write_list("],\"omitted\":[", ["configs"].iter())
+                    .await?
+            }
+        }
+        out.buffer.extend_from_slice(b"]}");
+        out.sink.send(out.buffer.into()).await;
+        Ok(())
+    });
+    Ok(reply::typed_body(reply::JSON, body.await?))
+}
+
+/// All configuration entries, or an empty store if the caller asks for none. A backup never has only
+/// some. `None` if the caller may not read them all: a backup job with the role `read` must keep
+/// working when a client writes the first entry.
+fn included_configs(node: &dyn AdminNode, call: &ApiCall) -> Result<Option<ConfigStore>, ApiError> {
+    let configs = node.meta().configs().clone();
+    match call.params.boolean("configs")? {
+        Some(false) => Ok(Some(ConfigStore::default())),
+        _ if configs.is_empty() || call.configs.may_read_all() => Ok(Some(configs)),
+        None => Ok(None),
+        Some(true) => Err(ApiError::Forbidden {
+            why: "a backup of the configuration entries needs the admin token, the role administer, or a key with --read-config '*'",
+        }),
+    }
+}
+
+/// The values in the order in which they can be restored. An override needs the key that made it.
+/// Switches and the replica count are accepted beyond the limits, so they come last.
+fn stored_values(meta: &MetaState) -> Vec<(DataInfoId, Arc<str>)> {
+    let all = meta.all_provided().filter(|(id, _)| !is_record(id));
+    let mut values: Vec<_> = all
+        .filter_map(|(id, provided)| Some((id.clone(), provided.value.clone()?)))
+        .collect();
+    let (switches, replicas) = (Switch::ALL.map(Switch::data_info_id), replicas_id());
+    values.sort_by_key(|(id, _)| (switches.contains(id) || *id == replicas, is_override_id(id)));
+    values
+}
+
+fn disabled_clients(meta: &MetaState) -> Vec<OffApp> {
+    let off = |client, app| OffApp { app, client };
+    let addresses = meta.clients_off().map(|it| off(it.client, None));
+    let apps = meta.apps_off();
+    let apps = apps.map(|(app, it)| off(it.client, Some(app.clone())));
+    addresses.chain(apps).collect()
+}
+
+/// Sends a backup in chunks. Unlike a `JsonStream`, it does not wait for the node's main loop, so
+/// a node that cannot join its cluster can still be backed up.
+struct BackupWriter {
+    sink: Sink,
+    buffer: Vec<u8>,
+    started_at: Instant,
+}
+
+impl BackupWriter {
+    async fn write_list(
+        &mut self,
+        before: &str,
+        entries: impl Iterator<Item = impl Serialize>,
+    ) -> Result<(), Interrupted> {
+        self.buffer.extend_from_slice(before.as_bytes());
+        for (number, entry) in entries.enumerate() {
+            if number > 0 {
+                self.buffer.push(b',');
+            }
+            serde_json::to_writer(&mut self.buffer, &entry)
+                .expect("strings, numbers and lists always serialize");
+            if self.buffer.len() >= CHUNK_BYTES {
+                self.flush().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<(), Interrupted> {
+        let chunk = std::mem::take(&mut self.buffer);
+        self.sink.send(chunk.into()).await;
+        rt::sleep(CHUNK_PAUSE).await;
+        // A slow reader keeps replaced values in memory.
+        if Clock::monotonic().since(self.started_at) >= limits::HTTP_RESPONSE_TIMEOUT {
+            return Err(Interrupted("the backup was not read in time".to_owned()));
+        }
+        Ok(())
+    }
+}
+
+/// `POST /api/operators`: restores a full or partial backup. Settings that it omits are unchanged.
+pub(crate) async fn restore(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    access: &AccessPolicy,
+) -> Result<HttpResponse, ApiError> {
+    let body = params::json_body(call.headers(), &call.request.body)?;
+    let backup: Backup = serde_json::from_value(body).map_err(|error| ApiError::Body {
+        why: format!("is not a valid backup: {}", record::without_value(&error)),
+    })?;
+    let entries = record::to_entries(&backup.configs, node.wall_ms());
+    let entries = entries.map_err(|why| ApiError::Invalid { why })?;
+    let detail = (!entries.is_empty()).then(|| audit_detail(&entries));
+    // The entries come last, after the keys that protect them.
+    let mut commands = commands(node, backup)?;
+    let effects = side_effects(&node.meta(), &commands, access.requires_keys);
+    let puts = ConfigCommand::put_all(entries, true);
+    commands.extend(puts.into_iter().map(MetaCommand::Config));
+    let response = openness::apply_with_effects(node, access, commands, None, effects).await?;
+    Ok(match detail {
+        Some(detail) => with_detail(response, detail),
+        None => response,
+    })
+}
+
+/// What restoring does to settings and clients that exist. Changes of single keys are reported separately.
+fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool) -> Vec<String> {
+    let (mut effects, mut has_keys) = (Vec::new(), false);
+    let switches = Switch::ALL.map(Switch::data_info_id);
+    for command in commands {
+        match command {
+            MetaCommand::Put { data_info_id, .. } if AccessKey::is_key_id(data_info_id) => {
+                has_keys = true
+            }
+            MetaCommand::Put {
+                data_info_id,
+                value,
+                ..
+            } if switches.contains(data_info_id) => {
+                effects.push(format!(
+                    "the switch {} is now {value}",
+                    data_info_id.data_id()
+                ));
+            }
+            MetaCommand::Put { data_info_id, .. }
+                if state
+                    .provided(data_info_id)
+                    .is_some_and(|it| it.value.is_some()) =>
+            {
+                effects.push(format!("the existing value of {data_info_id} was replaced"));
+            }
+            MetaCommand::AppsOff(clients) => {
+                effects.push(format!(
+                    "clients that were enabled are now disabled: {}",
+                    clients.len()
+                ));
+            }
+            _ => {}
+        }
+    }
+    if has_keys && !requires_keys && !AccessKey::any_exists(state) {
+        effects.push(
+            "the registry had no access keys, and clients now need one unless the key anonymous admits them; the keys \
+             have their previous secrets only if the cluster's name and secret, or access.root, are the same"
+                .to_owned(),
+        );
+    }
+    effects
+}
+
+/// The commands that bring the node's settings in line with `backup`.
+fn commands(node: &dyn AdminNode, backup: Backup) -> Result<Vec<MetaCommand>, ApiError> {
+    let (state, mut commands) = (node.meta(), Vec::new());
+    for value in backup.values {
+        let id = DataInfoId::new(&value.data_id, &value.instance_id, &value.group);
+        let before = state.provided(&id);
+        // Each cluster has its own records, but an earlier release includes them in a backup.
+        if is_record(&id) || before.is_some_and(|it| it.value.as_deref() == Some(&*value.data)) {
+            continue;
+        }
+        // The version must exceed any that clients may have seen.
+        let min_version = before.map_or(0, |it| it.version.saturating_add(1));
+        let version = meta::clock_version(node)
+            .max(min_version)
+            .max(value.version);
+        commands.push(meta::put_command(id, version, value.data.into())?);
+    }
+    let is_applied = |off: &OffApp| state.is_off(off);
+    let off = backup.clients_off.into_iter().map(|off| OffApp {
+        app: off.app.map(|app| app.as_str().into()),
+        client: off.client,
+    });
+    let off: Vec<_> = off.filter(|off| !is_applied(off)).collect();
+    let batches = off.chunks(limits::CLIENTS_OFF_BATCH_MAX);
+    commands.extend(batches.map(|batch| MetaCommand::AppsOff(batch.to_vec())));
+    Ok(commands)
+}

@@ -1,0 +1,88 @@
+//! The services of the cluster that change most often, with their subscriber counts.
+
+use std::collections::BTreeMap;
+
+use rollcall_base::http::reply;
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::model::version::DatumVersion;
+use rollcall_core::query::BusyRow;
+use rollcall_io::http::HttpResponse;
+use serde::{Deserialize, Serialize};
+
+use super::ApiCall;
+use crate::node::AdminNode;
+use crate::peer_query::Survey;
+use crate::survey::busiest::{local_busiest, local_subscriber_counts, merge_busiest};
+use crate::survey::survey_cluster;
+
+/// The response of `/api/services/busiest`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct BusiestServices {
+    /// The services, highest change rate first.
+    pub services: Vec<BusyService>,
+    /// The nodes that did not respond.
+    pub silent: Vec<String>,
+}
+
+/// A service that changed recently.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BusyService {
+    /// The full id of the service.
+    pub data_info_id: String,
+    /// How often its list changes.
+    pub changes_per_second: f64,
+    /// The time since the last change.
+    pub changed_ms_ago: u64,
+    /// The number of its publishers.
+    pub publishers: u64,
+    /// The number of its subscribers.
+    pub subscribers: u64,
+}
+
+/// `/api/services/busiest?named=`: the busiest services whose names contain `named`.
+pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
+    let named = call.params.value("named").unwrap_or_default();
+    let results = survey_cluster(
+        node,
+        Survey::Busiest(named.to_owned()),
+        local_busiest(node, named),
+    )
+    .await;
+    let rows = merge_busiest(results.by_node.into_iter().flat_map(|(_, rows)| rows));
+    let ids: Vec<_> = rows
+        .iter()
+        .map(|row| row.datum.data_info_id.clone())
+        .collect();
+    let mut subscriber_counts = BTreeMap::<DataInfoId, u64>::new();
+    if !ids.is_empty() {
+        let survey = Survey::Followed(ids.clone());
+        let results = survey_cluster(node, survey, local_subscriber_counts(node, &ids)).await;
+        for (id, clients) in results.by_node.into_iter().flat_map(|(_, results)| results) {
+            let total = subscriber_counts.entry(id).or_default();
+            *total = total.saturating_add(clients);
+        }
+    }
+    let services = rows.into_iter().map(|row| BusyService {
+        changes_per_second: row.changes_per_second,
+        changed_ms_ago: node.wall_ms().saturating_sub(changed_ms(&row)),
+        publishers: row.datum.publishers,
+        subscribers: subscriber_counts
+            .remove(&row.datum.data_info_id)
+            .unwrap_or_default(),
+        data_info_id: row.datum.data_info_id.to_string(),
+    });
+    reply::json(&BusiestServices {
+        services: services.collect(),
+        silent: results
+            .unresponsive
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+    })
+}
+
+fn changed_ms(row: &BusyRow) -> u64 {
+    let version = u64::try_from(row.datum.version).unwrap_or_default();
+    DatumVersion::new(version).issued_ms().unwrap_or_default()
+}

@@ -1,0 +1,333 @@
+//! This node's view of the cluster, as used by `rollcall status`, and changes to slot placement.
+
+use std::collections::BTreeMap;
+
+use rollcall_base::config::COPIES;
+use rollcall_base::http::reply::ApiError;
+use rollcall_base::http::{params, reply};
+use rollcall_base::runtime::release::Release;
+use rollcall_core::cluster::slots::NodeState;
+use rollcall_core::meta::MetaCommand;
+use rollcall_core::meta::cluster::NodeRecord as Listed;
+use rollcall_core::meta::drained;
+use rollcall_core::meta::membership::{UnhealthyNode, forget_absent_node};
+use rollcall_core::model::names::NodeId;
+use rollcall_core::query::CoreCounts;
+use rollcall_io::http::HttpResponse;
+use rollcall_meta::raft::RaftStatus;
+use serde_json::{Value, json};
+
+use super::{ApiCall, health, meta, voter_list};
+use crate::faults::{HealthInputs, NodeLine};
+use crate::node::split_refusal;
+use crate::node::{AdminNode, ClusterFacts};
+use crate::{faults, gather};
+
+/// `/api/cluster`: the nodes, the leader, and the counts of each node that responds. Ids are
+/// strings, because some JSON parsers lose precision on 64-bit numbers.
+pub(crate) async fn show(node: &dyn AdminNode) -> HttpResponse {
+    let facts = node.facts();
+    let is_ready = health::unready_reason(&facts).is_none();
+    let troubles = faults::own_reasons(&facts);
+    let faults_of = |cluster: Option<&ClusterFacts>, silent: &[NodeId]| -> Vec<String> {
+        let all = faults::all(HealthInputs {
+            facts: &facts,
+            cluster,
+            is_push_stopped: node.meta().is_push_stopped(),
+            silent,
+        });
+        all.into_iter().map(|fault| fault.text).collect()
+    };
+    let Some(cluster) = node.cluster() else {
+        let (counts, faults) = (gather::counts(node).await.ok(), faults_of(None, &[]));
+        let release = facts.release;
+        let standalone = json!({
+            "cluster": null, "ready": is_ready, "troubles": troubles, "healthy": faults.is_empty(), "faults": faults,
+            "runtime": facts.runtime, "warnings": &*facts.warnings,
+            "nodes": [{
+                "state": faults::own_state(&facts), "version": release.version, "commit": release.commit,
+                "roles": facts.roles.to_string(), "counts": counts.map(counts_json),
+            }],
+        });
+        return reply::json(&standalone);
+    };
+    let (counts, silent) = gather::member_counts(node, &cluster).await;
+    let (mut nodes, mut absent) = (Vec::new(), Vec::new());
+    for line in faults::node_lines(&facts, &cluster, &silent) {
+        let entry = entry(&line, counts.get(&line.node.id), &cluster);
+        match line.absent_since_ms {
+            None => nodes.push(entry),
+            Some(_) => absent.push(entry),
+        }
+    }
+    let unhealthy = faults::unhealthy_nodes(&facts, &cluster);
+    let mut all_faults = faults_of(Some(&cluster), &silent);
+    all_faults.extend(stopped_voters(node, &cluster, &silent).await);
+    reply::json(&json!({
+        "cluster": cluster.name,
+        "id": cluster.id.map(hex),
+        "node": hex(cluster.node.0),
+        "epoch": cluster.epoch,
+        "generation": cluster.generation,
+        "place": cluster.log_index,
+        "leader": cluster.leader.map(|id| hex(id.0)),
+        "inStep": cluster.is_up_to_date,
+        "raft": cluster.health.as_ref().map(raft_json),
+        "ready": is_ready,
+        "degradedMode": facts.is_isolated,
+        "troubles": troubles,
+        "unhealthy": unhealthy.iter().map(unhealthy_json).collect::<Vec<_>>(),
+        "healthy": all_faults.is_empty(),
+        "faults": all_faults,
+        "runtime": facts.runtime,
+        "warnings": &*facts.warnings,
+        "slots": cluster.slots.as_ref().map(|slots| json!({
+            "count": slots.count, "moving": slots.moving, "incomplete": slots.incomplete,
+            "notLevel": slots.out_of_sync, "short": slots.under_replicated, "copies": slots.replica_count,
+            "lackingCopies": slots.lacking_copies, "areKept": node.meta().is_rebalancing_paused(),
+        })),
+        "nodes": nodes,
+        "absent": absent,
+    }))
+}
+
+/// One fault for each voter that has stopped without being recorded, as under a leader of an earlier
+/// release. A node without the meta role must ask the leader for those.
+async fn stopped_voters(
+    node: &dyn AdminNode,
+    cluster: &ClusterFacts,
+    silent: &[NodeId],
+) -> Vec<String> {
+    let is_member = |id: NodeId| cluster.nodes.iter().any(|it| it.id == id);
+    let responds = |id: NodeId| is_member(id) && !silent.contains(&id);
+    if cluster.health.is_some() || !cluster.leader.is_some_and(responds) {
+        return Vec::new();
+    }
+    let is_reported = |id: NodeId| {
+        cluster.unhealthy.iter().any(|it| it.id == id) || cluster.name_of(id).is_some()
+    };
+    let voters = voter_list::current(node, cluster).await;
+    let stopped = voters
+        .iter()
+        .filter(|it| !is_member(it.id) && !is_reported(it.id));
+    stopped
+        .map(|it| faults::voter_down(&it.address, it.id))
+        .collect()
+}
+
+/// `/api/servers/slot?dataInfoId=`: a service's slot, its owner and its replicas. A standalone node
+/// has no slots.
+pub(crate) fn slot(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
+    let found = node.slot_of(&id);
+    let nodes = node.cluster().map(|cluster| cluster.nodes);
+    let nodes = nodes.unwrap_or_default();
+    let named = |id: NodeId| {
+        let member = nodes.iter().find(|member| member.id == id);
+        json!({ "id": hex(id.0), "name": member.map(|member| &member.name) })
+    };
+    let row = found.as_ref().map(|(_, row)| row);
+    let copies = row.into_iter().flat_map(|row| row.holders().skip(1));
+    Ok(reply::json(&json!({
+        "dataInfoId": id.to_string(),
+        "slot": found.as_ref().map(|(slot, _)| slot.0),
+        "counter": row.map(|row| row.epoch.0),
+        "complete": row.map(|row| row.is_complete),
+        "owner": row.map(|row| named(row.owner)),
+        "copies": copies.map(named).collect::<Vec<_>>(),
+    })))
+}
+
+/// `/api/cluster/drain?node=` and `/api/cluster/undrain?node=`: moves all slots off a node, or lets
+/// it hold slots again. `node` is a name, id or address.
+pub(crate) async fn set_state(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    state: NodeState,
+) -> Result<HttpResponse, ApiError> {
+    let cluster = require_cluster(node)?;
+    let target = find(&cluster, call.params.required("node")?)?.id;
+    let leaving = cluster.slots.map(|slots| slots.leaving).unwrap_or_default();
+    let stays = |it: &Listed| it.roles.data && it.id != target && !leaving.contains(&it.id);
+    if state == NodeState::Leaving && !cluster.nodes.iter().any(stays) {
+        return Ok(reply::refused(
+            "cannot drain the last data node: no other node can take its slots",
+        ));
+    }
+    if let Some(command) = drain_command(node, target, state == NodeState::Leaving)
+        && let Err(refusal) = split_refusal(node.propose(command).await)?
+    {
+        return Ok(reply::refused(&refusal.to_string()));
+    }
+    match split_refusal(node.set_state(target, state).await)? {
+        Ok(()) => Ok(reply::success()),
+        Err(refusal) => Ok(reply::refused(&refusal.to_string())),
+    }
+}
+
+/// `/api/cluster/forget?node=`: declares that a node that is down or stopped will not return.
+pub(crate) async fn forget(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let (cluster, name) = (require_cluster(node)?, call.params.required("node")?);
+    let Some(absent) = find_absent(&cluster, name)? else {
+        let member = find(&cluster, name)?.label();
+        return Ok(reply::refused(&format!(
+            "node {member} is a member; drain and stop it first"
+        )));
+    };
+    if absent.roles.meta {
+        let (label, id) = (absent.label(), hex(absent.id.0));
+        return Ok(reply::refused(&format!(
+            "node {label} is a meta node; remove it with `rollcall meta remove {id}`"
+        )));
+    }
+    let command = forget_absent_node(&node.meta(), absent.id);
+    meta::apply(node, command).await
+}
+
+/// The command that records whether a node is drained, so that the state survives the node's
+/// restart. Returns `None` if the record is already correct.
+fn drain_command(node: &dyn AdminNode, target: NodeId, is_drained: bool) -> Option<MetaCommand> {
+    if drained::is_drained(&node.meta(), target) == is_drained {
+        return None;
+    }
+    let data_info_id = drained::id(target);
+    let version = meta::next_version(node, &data_info_id);
+    Some(if is_drained {
+        MetaCommand::Put {
+            data_info_id,
+            version,
+            value: "true".into(),
+        }
+    } else {
+        MetaCommand::Remove {
+            data_info_id,
+            version,
+        }
+    })
+}
+
+/// The node's cluster, or an error on a standalone node.
+pub(crate) fn require_cluster(node: &dyn AdminNode) -> Result<ClusterFacts, ApiError> {
+    node.cluster().ok_or(ApiError::Invalid {
+        why: "this node is not part of a cluster".into(),
+    })
+}
+
+/// Finds the member with this name, id or address.
+pub(crate) fn find<'a>(cluster: &'a ClusterFacts, name: &str) -> Result<&'a Listed, ApiError> {
+    if let Some(member) = find_among(cluster.nodes.iter(), name)? {
+        return Ok(member);
+    }
+    let why = match find_absent(cluster, name)? {
+        Some(absent) => format!("node {} is down; see `rollcall status`", absent.label()),
+        None => format!("unknown node {name:?}; see `rollcall status`"),
+    };
+    Err(ApiError::Invalid { why })
+}
+
+/// Finds the former member with this name, id or address.
+pub(super) fn find_absent<'a>(
+    cluster: &'a ClusterFacts,
+    name: &str,
+) -> Result<Option<&'a Listed>, ApiError> {
+    find_among(cluster.absent.iter().map(|it| &it.node), name)
+}
+
+fn find_among<'a>(
+    nodes: impl Iterator<Item = &'a Listed>,
+    name: &str,
+) -> Result<Option<&'a Listed>, ApiError> {
+    let is_match =
+        |it: &&Listed| [&*it.name, &*hex(it.id.0), &*it.advertised.links].contains(&name);
+    let mut matches = nodes.filter(is_match);
+    match (matches.next(), matches.next()) {
+        (found, None) => Ok(found),
+        _ => Err(ApiError::Invalid {
+            why: format!(
+                "several nodes are named {name:?}; use the id or address from `rollcall status`"
+            ),
+        }),
+    }
+}
+
+/// `/api/cluster/copies?count=`: sets how many nodes store each service.
+pub(crate) async fn set_replica_count(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let copies = parse_replica_count("count", call.params.required("count")?)?;
+    let version = meta::clock_version(node);
+    meta::apply(node, MetaCommand::SetReplicas { copies, version }).await
+}
+
+/// Parses a replica count and checks its range.
+pub(crate) fn parse_replica_count(name: &'static str, text: &str) -> Result<u8, ApiError> {
+    let copies = text.parse().ok().filter(|copies| COPIES.contains(copies));
+    let (least, most) = (COPIES.start(), COPIES.end());
+    copies.ok_or_else(|| ApiError::Parameter {
+        name,
+        why: format!("must be from {least} to {most}, not {text}"),
+    })
+}
+
+fn raft_json(raft: &RaftStatus) -> Value {
+    let addresses = raft.voter_addresses.iter();
+    let addresses = addresses.map(|(id, address)| (hex(id.0), address));
+    json!({
+        "term": raft.term, "written": raft.last_index, "applied": raft.applied,
+        "silenceMs": raft.last_contact_age.map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
+        "voters": raft.voters.iter().map(|id| hex(id.0)).collect::<Vec<_>>(),
+        "addresses": addresses.collect::<BTreeMap<_, _>>(),
+    })
+}
+
+fn entry(line: &NodeLine<'_>, counts: Option<&CoreCounts>, cluster: &ClusterFacts) -> Value {
+    let (member, slots) = (line.node, cluster.slots.as_ref());
+    let slots = slots.filter(|_| line.absent_since_ms.is_none());
+    let held = slots.map(|slots| {
+        let (owned, copied) = slots.held.get(&member.id).copied().unwrap_or_default();
+        let is_leaving = slots.leaving.contains(&member.id);
+        json!({ "owned": owned, "copied": copied, "leaving": is_leaving })
+    });
+    let release = Release::parse(member.release());
+    json!({
+        "id": hex(member.id.0),
+        "name": member.name,
+        "state": line.state,
+        "absentSinceMs": line.absent_since_ms,
+        "roles": member.roles.to_string(),
+        "leads": cluster.leader == Some(member.id),
+        "incarnation": hex(member.incarnation),
+        "address": member.advertised.links,
+        "clientsAt": member.advertised.clients,
+        "zone": member.zone,
+        "weight": member.weight,
+        "failureDomain": member.failure_domain(),
+        "version": release.version,
+        "commit": release.commit,
+        "slots": held,
+        "counts": counts.copied().map(counts_json),
+    })
+}
+
+fn unhealthy_json(node: &UnhealthyNode) -> Value {
+    json!({
+        "id": hex(node.id.0),
+        "name": node.name,
+        "address": node.address,
+        "state": faults::state(node),
+        "reasons": node.reasons,
+    })
+}
+
+fn counts_json(counts: CoreCounts) -> Value {
+    json!({
+        "clients": counts.connections,
+        "publishers": counts.publishers,
+        "subscribers": counts.subscribers,
+    })
+}
+
+fn hex(id: u64) -> String {
+    format!("{id:016x}")
+}

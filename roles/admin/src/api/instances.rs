@@ -1,0 +1,122 @@
+//! Lists the instances of a service, and sets, lifts and lists their overrides.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use rollcall_base::http::instances::{instances_response, parse_override_change};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{self, ApiError, ChangedService};
+use rollcall_core::gateway::{Caller, Protocol, RefusalKind};
+use rollcall_core::meta::MetaState;
+use rollcall_core::meta::overrides::{Override, OverrideChange, all_overrides};
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_io::http::HttpResponse;
+use serde_json::json;
+
+use super::ApiCall;
+use crate::endpoint::OverrideAction;
+use crate::node::AdminNode;
+use crate::overrides;
+
+/// The service that the parameters `service`, `instanceId` and `group` name.
+pub(crate) fn service(params: &Params) -> Result<DataInfoId, ApiError> {
+    let part = |name| params.raw(name).unwrap_or_default();
+    match part("service") {
+        "" => Err(ApiError::missing("service")),
+        name => Ok(DataInfoId::new(name, part("instanceId"), part("group"))),
+    }
+}
+
+/// The parameter `address`.
+pub(crate) fn address(params: &Params) -> Result<InstanceAddress, ApiError> {
+    let address = params.required("address")?.parse();
+    address.map_err(|why| ApiError::Invalid { why })
+}
+
+/// `GET /api/instances?service=&group=&instanceId=`: all instances, including disabled ones.
+pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let instances = overrides::instances_of(node, &service(&call.params)?, None).await?;
+    Ok(instances_response(&instances))
+}
+
+/// All overrides, by service name and address.
+pub(crate) fn sorted_overrides(meta: &MetaState) -> Vec<(DataInfoId, InstanceAddress, Override)> {
+    let mut all: Vec<_> = all_overrides(meta).collect();
+    all.sort_by_cached_key(|(service, address, _)| (service.to_string(), address.clone()));
+    all
+}
+
+/// `GET /api/instances/overrides`: the overrides of all services, or of the one that `service` names.
+pub(crate) fn list_overrides(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let wanted = call.params.raw("service").map(|_| service(&call.params));
+    let wanted = wanted.transpose()?;
+    let mut rows = Vec::new();
+    for (service, address, stored) in sorted_overrides(&node.meta()) {
+        if wanted.as_ref().is_some_and(|wanted| *wanted != service) {
+            continue;
+        }
+        rows.extend(stored.entries().iter().map(|entry| {
+            json!({
+                "service": service.data_id(), "instanceId": service.instance_id(), "group": service.group(),
+                "address": address.to_string(), "enabled": entry.edits.enabled, "weight": entry.edits.weight,
+                "metadata": entry.edits.metadata, "pinned": entry.is_pinned, "author": entry.author.to_string(),
+            })
+        }));
+    }
+    Ok(reply::json(&BTreeMap::from([("overrides", rows)])))
+}
+
+/// `POST /api/instances/override` and `/api/instances/lift`, with `?service=&group=&instanceId=&address=`.
+pub(crate) async fn change(
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+    action: OverrideAction,
+) -> Result<HttpResponse, ApiError> {
+    let (service, address) = (service(&call.params)?, address(&call.params)?);
+    let change = match action {
+        OverrideAction::Set => {
+            parse_override_change(&call.request.body).map_err(|why| ApiError::Invalid { why })?
+        }
+        OverrideAction::SetFromForm => {
+            change_from_form(&Params::from_form(call.headers(), &call.request.body)?)?
+        }
+        OverrideAction::Lift => OverrideChange {
+            lift: true,
+            ..OverrideChange::default()
+        },
+    };
+    let operator = Caller {
+        is_operator: true,
+        ..Caller::anonymous(call.request.peer, Protocol::Admin)
+    };
+    let changed = overrides::change(node, &operator, &call.caller, &service, &address, &change);
+    let mut response = match changed.await {
+        Ok(_) => reply::success(),
+        Err(refusal) if refusal.kind == RefusalKind::NotFound => {
+            reply::refused(&format!("{address} of {service}: {refusal}"))
+        }
+        Err(refusal) => return Err(refusal.into()),
+    };
+    response.extensions_mut().insert(ChangedService(service));
+    Ok(response)
+}
+
+/// The change of a console form, which sets or removes one metadata entry at a time.
+fn change_from_form(form: &Params) -> Result<OverrideChange, ApiError> {
+    let value = form.raw("value").unwrap_or_default();
+    let set = form
+        .raw("key")
+        .map(|key| (key.to_owned(), Some(value.to_owned())));
+    let removed = form.raw("remove").map(|key| (key.to_owned(), None));
+    Ok(OverrideChange {
+        enabled: form.boolean("enabled")?,
+        weight: form.decimal("weight")?,
+        metadata: set.into_iter().chain(removed).collect(),
+        pinned: form.boolean("pinned")?,
+        ..OverrideChange::default()
+    })
+}

@@ -1,0 +1,325 @@
+//! The handlers of the meta port (9615): the blacklist and stored values.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::http::params::{self, Params};
+use rollcall_base::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
+use rollcall_core::meta::address_lists::AddressList;
+use rollcall_core::meta::cluster_settings::is_record;
+use rollcall_core::meta::{Blacklist, MetaCommand, Switch, replicas_id};
+use rollcall_core::model::names::DataInfoId;
+use rollcall_io::http::HttpResponse;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use super::{ApiCall, openness};
+use crate::node::split_refusal;
+use crate::node::{AdminNode, ProposalOutcome};
+
+/// `/decisionMode`: validates the mode and ignores it. SOFARegistry 5.4.2 stores it but never reads
+/// it, so the endpoint exists only for scripts that set it.
+pub(crate) fn decision_mode(call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    match call.request.body.trim_ascii() {
+        b"" | b"\"RUNTIME\"" | b"\"OFF\"" => Ok(reply::success()),
+        _ => Err(ApiError::Body {
+            why: "must be \"RUNTIME\" or \"OFF\", with the quotes".into(),
+        }),
+    }
+}
+
+/// `/blacklist/update`: replaces the blacklist.
+pub(crate) async fn blacklist(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let text = std::str::from_utf8(&call.request.body);
+    let text = text.map_err(|_| ApiError::Body {
+        why: "is not valid UTF-8".into(),
+    })?;
+    let command = MetaCommand::Blacklist {
+        blacklist: parse_blacklist(text)?,
+        text: text.into(),
+        version: clock_version(node),
+    };
+    apply(node, command).await
+}
+
+fn parse_blacklist(text: &str) -> Result<Blacklist, ApiError> {
+    let body = serde_json::from_str::<Value>(text);
+    let body = body.map_err(|error| ApiError::Body {
+        why: format!("is not JSON: {error}"),
+    })?;
+    let invalid = |why: String| ApiError::Body { why };
+    let types = body
+        .as_object()
+        .ok_or_else(|| invalid("must be an object".into()))?;
+    let mut blacklist = Blacklist::default();
+    for (name, matches) in types {
+        let list = match name.as_str() {
+            "FORBIDDEN_PUB" => &mut blacklist.publishers,
+            "FORBIDDEN_SUB_BY_PREFIX" => &mut blacklist.subscribers,
+            other => {
+                return Err(invalid(format!(
+                    "has the unknown list {other:?}; expected FORBIDDEN_PUB or FORBIDDEN_SUB_BY_PREFIX"
+                )));
+            }
+        };
+        let matches = matches
+            .as_object()
+            .ok_or_else(|| invalid(format!("field {name} must be an object")))?;
+        for (how, ips) in matches {
+            if how != "IP_FULL" {
+                return Err(invalid(format!(
+                    "field {name} supports only IP_FULL, not {how}"
+                )));
+            }
+            list.extend(parse_ips(name, ips)?);
+        }
+    }
+    Ok(blacklist)
+}
+
+fn parse_ips(name: &str, ips: &Value) -> Result<BTreeSet<IpAddr>, ApiError> {
+    let invalid = |what: &Value| ApiError::Body {
+        why: format!("field {name}.IP_FULL must list IP addresses, not {what}"),
+    };
+    let parse = |ip: &Value| {
+        let parsed = ip
+            .as_str()
+            .and_then(|text| text.trim().parse::<IpAddr>().ok());
+        parsed
+            .map(|ip| ip.to_canonical())
+            .ok_or_else(|| invalid(ip))
+    };
+    ips.as_array()
+        .ok_or_else(|| invalid(ips))?
+        .iter()
+        .map(parse)
+        .collect()
+}
+
+/// A stored value in a request body.
+struct StoredValueRequest {
+    id: DataInfoId,
+    version: i64,
+    data: Option<Arc<str>>,
+}
+
+impl StoredValueRequest {
+    fn parse(call: &ApiCall) -> Result<Self, ApiError> {
+        let body = params::json_body(call.headers(), &call.request.body)?;
+        let fields = body.as_object().ok_or(ApiError::Body {
+            why: "must be an object".into(),
+        })?;
+        if let Some(unknown) = fields
+            .keys()
+            .find(|name| !PERSISTENCE_FIELDS.contains(&name.as_str()))
+        {
+            let why = format!(
+                "has the unknown field {unknown:?}; expected {}",
+                PERSISTENCE_FIELDS.join(", ")
+            );
+            return Err(ApiError::Body { why });
+        }
+        let name = |name| {
+            text_field(fields, name)?
+                .filter(|text| !text.trim().is_empty())
+                .ok_or(ApiError::missing(name))
+        };
+        let id = DataInfoId::new(&name("dataId")?, &name("instanceId")?, &name("group")?);
+        if is_record(&id) {
+            let why = format!(
+                "{id} is a cluster-wide setting: change it in the configuration of all nodes"
+            );
+            return Err(ApiError::Invalid { why });
+        }
+        Ok(Self {
+            id,
+            version: version_field(fields)?,
+            data: text_field(fields, "data")?.map(Into::into),
+        })
+    }
+}
+
+const PERSISTENCE_FIELDS: [&str; 5] = ["dataId", "group", "instanceId", "version", "data"];
+
+/// Reads a string field. Like Java's parser, it also accepts a number or a boolean.
+fn text_field(fields: &Map<String, Value>, name: &'static str) -> Result<Option<String>, ApiError> {
+    match fields.get(name) {
+        None | Some(Value::Null) => Ok(None),
+        Some(Value::String(text)) => Ok(Some(text.clone())),
+        Some(scalar @ (Value::Number(_) | Value::Bool(_))) => Ok(Some(scalar.to_string())),
+        Some(_) => Err(ApiError::Parameter {
+            name,
+            why: "must be a string".into(),
+        }),
+    }
+}
+
+fn version_field(fields: &Map<String, Value>) -> Result<i64, ApiError> {
+    let text = text_field(fields, "version")?.ok_or(ApiError::missing("version"))?;
+    let version = text
+        .trim()
+        .parse::<i64>()
+        .ok()
+        .filter(|version| *version >= 0);
+    version.ok_or_else(|| ApiError::Parameter {
+        name: "version",
+        why: format!("must be an integer from 0 to 2^63 - 1, not {text}"),
+    })
+}
+
+/// `/persistentData/put`.
+pub(crate) async fn put(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    access: &AccessPolicy,
+) -> Result<HttpResponse, ApiError> {
+    let StoredValueRequest { id, version, data } = StoredValueRequest::parse(call)?;
+    let value = data.ok_or(ApiError::missing("data"))?;
+    call.check_may_set(&id)?;
+    openness::apply(node, access, vec![put_command(id, version, value)?], None).await
+}
+
+/// The command that stores a value. The id of a built-in setting yields that setting's own command.
+pub(crate) fn put_command(
+    id: DataInfoId,
+    version: i64,
+    value: Arc<str>,
+) -> Result<MetaCommand, ApiError> {
+    if let Some(switch) = Switch::ALL
+        .into_iter()
+        .find(|switch| switch.data_info_id() == id)
+    {
+        let on = value.parse().map_err(|_| ApiError::Parameter {
+            name: "data",
+            why: format!("must be true or false for {id}, not {value:?}"),
+        })?;
+        return Ok(MetaCommand::SetSwitch {
+            switch,
+            on,
+            version,
+        });
+    }
+    if id == Blacklist::data_info_id() {
+        let blacklist = parse_blacklist(&value)?;
+        return Ok(MetaCommand::Blacklist {
+            blacklist,
+            text: value,
+            version,
+        });
+    }
+    if id == replicas_id() {
+        let copies = super::cluster::parse_replica_count("data", &value)?;
+        return Ok(MetaCommand::SetReplicas { copies, version });
+    }
+    if AddressList::ALL.iter().any(|list| list.id() == id) {
+        AddressList::parse(&value).map_err(|why| ApiError::Parameter { name: "data", why })?;
+    }
+    Ok(MetaCommand::Put {
+        data_info_id: id,
+        version,
+        value,
+    })
+}
+
+/// `/persistentData/remove`.
+pub(crate) async fn remove(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    access: &AccessPolicy,
+) -> Result<HttpResponse, ApiError> {
+    let StoredValueRequest { id, version, .. } = StoredValueRequest::parse(call)?;
+    call.check_may_set(&id)?;
+    let remove = MetaCommand::Remove {
+        data_info_id: id,
+        version,
+    };
+    openness::apply(node, access, vec![remove], None).await
+}
+
+pub(crate) async fn apply(
+    node: &dyn AdminNode,
+    command: MetaCommand,
+) -> Result<HttpResponse, ApiError> {
+    match split_refusal(node.propose(command).await)? {
+        Ok(ProposalOutcome { affected: 0, .. }) => Ok(reply::success()),
+        Ok(ProposalOutcome { affected, .. }) => Ok(reply::with_result(
+            reply::success(),
+            ChangeResult::Applied(affected),
+        )),
+        Err(refusal) => Ok(reply::refused(&refusal.to_string())),
+    }
+}
+
+/// `/persistentData/query?dataInfoId=`.
+pub(crate) fn provided(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct StoredValueJson<'a> {
+        data_id: &'a str,
+        group: &'a str,
+        instance_id: &'a str,
+        version: i64,
+        data: &'a str,
+    }
+    let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
+    let meta = node.meta();
+    let data = meta.provided(&id).and_then(|provided| {
+        Some(StoredValueJson {
+            data_id: id.data_id(),
+            group: id.group(),
+            instance_id: id.instance_id(),
+            version: provided.version,
+            data: provided.value.as_deref()?,
+        })
+    });
+    Ok(reply::json(&GenericResponse {
+        success: true,
+        message: None,
+        data,
+    }))
+}
+
+/// `/datacenter/query`.
+pub(crate) fn data_center(node: &dyn AdminNode) -> HttpResponse {
+    reply::json(&CommonResponse {
+        success: true,
+        message: Some(&node.facts().data_center),
+    })
+}
+
+/// `/shutdown/update` with the form field `shutdown`.
+pub(crate) async fn shutdown(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<HttpResponse, ApiError> {
+    let form = Params::from_form(call.headers(), &call.request.body)?;
+    let text = form.required("shutdown")?;
+    let requested = text.parse().map_err(|_| ApiError::Parameter {
+        name: "shutdown",
+        why: format!("must be true or false, not {text:?}"),
+    })?;
+    apply(node, MetaCommand::Shutdown { requested }).await
+}
+
+/// `/shutdown/query`.
+pub(crate) fn shutdown_query(node: &dyn AdminNode) -> HttpResponse {
+    reply::json(&json!({ "switch": node.meta().is_shutdown_requested().to_string() }))
+}
+
+/// The version for a setting: the wall clock, as in SOFARegistry 5.4.2. The meta state raises it if
+/// it would not increase.
+pub(crate) fn clock_version(node: &dyn AdminNode) -> i64 {
+    i64::try_from(node.wall_ms()).unwrap_or(i64::MAX)
+}
+
+/// The clock version, raised if necessary above the version stored under `id`.
+pub(crate) fn next_version(node: &dyn AdminNode, id: &DataInfoId) -> i64 {
+    let stored = node.meta().provided(id).map(|it| it.version);
+    let now = clock_version(node);
+    stored.map_or(now, |stored| now.max(stored.saturating_add(1)))
+}

@@ -1,0 +1,301 @@
+//! The Nacos admin endpoints that list clients and move them to other nodes. Requests for these
+//! paths on the Nacos port are handed over to this server.
+
+pub(crate) mod moves;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use rollcall_base::http::params::canonical;
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::model::names::{DEFAULT_INSTANCE_ID, DataInfoId};
+use rollcall_core::protocol::nacos::Instance;
+use rollcall_core::query::{
+    ConnectionRow, PageCursor, PublisherRow, Query, RegistrationRow, Selection, SubscriberRow,
+};
+use rollcall_io::http::HttpResponse;
+use serde_json::{Map, Value, json};
+
+use super::{ApiCall, discovery};
+use crate::endpoint::NacosView;
+use crate::gather::{self, JsonStream};
+use crate::node::{AdminNode, QueryError};
+
+pub(crate) use moves::move_clients;
+
+/// The default fraction by which a node may deviate from its share of clients.
+const LOADER_FACTOR: f64 = 0.1;
+/// The JSON before and after the result, in all but the oldest of these APIs.
+const ENVELOPE: [&str; 2] = [r#"{"code":0,"message":"success","data":"#, "}"];
+
+/// `/nacos/v2/core/loader/…`, `/nacos/v2/ns/client/…` and their version 3 equivalents.
+pub(crate) async fn show(
+    node: &Rc<dyn AdminNode>,
+    call: &ApiCall,
+    view: NacosView,
+) -> Result<HttpResponse, ApiError> {
+    let is_bare = call.request.head.uri.path().starts_with("/nacos/v2/core/");
+    let [prefix, suffix] = if is_bare { ["", ""] } else { ENVELOPE };
+    let scope = ClientScope::parse(call, view)?;
+    let members = match view {
+        NacosView::Cluster => Some(members(&**node, call).await?),
+        _ => None,
+    };
+    JsonStream::respond(node, async move |out| {
+        out.raw(prefix).await;
+        match (view, scope) {
+            (NacosView::Cluster, _) => out.value(&members).await,
+            (NacosView::Current, _) => current(out).await?,
+            (NacosView::PublishedBy | NacosView::PublishersOf, ClientScope::Selected(of)) => {
+                let query = |after| Query::Publishers {
+                    selection: of.clone(),
+                    after,
+                };
+                let write = async |out: &mut JsonStream, row: PublisherRow| {
+                    out.value(&publisher(view, &row)).await;
+                };
+                out.list(query, write).await?;
+            }
+            (NacosView::SubscribedBy | NacosView::SubscribersOf, ClientScope::Selected(of)) => {
+                let query = |after| Query::Subscribers {
+                    selection: of.clone(),
+                    after,
+                };
+                let write = async |out: &mut JsonStream, row: SubscriberRow| {
+                    out.value(&subscriber(view, &row.registration)).await;
+                };
+                out.list(query, write).await?;
+            }
+            (_, ClientScope::One(address)) => one(out, address).await?,
+            _ => clients(out).await?,
+        }
+        out.raw(suffix).await;
+        Ok(())
+    })
+    .await
+}
+
+/// The clients that a request is about.
+enum ClientScope {
+    All,
+    One(SocketAddr),
+    Selected(Selection),
+}
+
+impl ClientScope {
+    fn parse(call: &ApiCall, view: NacosView) -> Result<Self, ApiError> {
+        let client = || client(call.params.required("clientId")?);
+        Ok(match view {
+            NacosView::Current | NacosView::Cluster | NacosView::Clients => Self::All,
+            NacosView::Client => Self::One(client()?),
+            NacosView::PublishedBy | NacosView::SubscribedBy => {
+                let one = BTreeSet::from([client()?]);
+                Self::Selected(Selection::Connections(Arc::new(one)))
+            }
+            NacosView::PublishersOf | NacosView::SubscribersOf => {
+                let param = |name| call.params.value(name).unwrap_or_default();
+                let namespace = Some(param("namespaceId")).filter(|it| *it != "public");
+                let name = call.params.required("serviceName")?;
+                let group = param("groupName");
+                let id = DataInfoId::new(name, namespace.unwrap_or_default(), group);
+                Self::Selected(Selection::DataInfoId(id))
+            }
+        })
+    }
+}
+
+/// Parses the address in a connection id such as `1700000000000_10.0.0.7_51234`.
+fn client(name: &str) -> Result<SocketAddr, ApiError> {
+    let mut parts = name.rsplitn(3, '_');
+    let address = parts.next().zip(parts.next());
+    let address =
+        address.and_then(|(port, ip)| Some((ip.parse::<IpAddr>().ok()?, port.parse().ok()?)));
+    address
+        .map(SocketAddr::from)
+        .ok_or_else(|| ApiError::Parameter {
+            name: "clientId",
+            why: format!(
+                "must be a connection id such as 1700000000000_10.0.0.7_51234, not {name:?}"
+            ),
+        })
+}
+
+fn is_nacos(row: &ConnectionRow) -> bool {
+    row.client_info.connection.is_some()
+}
+
+fn all_connections(after: PageCursor) -> Query {
+    let address = None;
+    Query::Connections { address, after }
+}
+
+async fn current(out: &mut JsonStream) -> Result<(), QueryError> {
+    out.raw("{").await;
+    let write = async |out: &mut JsonStream, row: ConnectionRow| {
+        out.value(&row.client_info.connection).await;
+        out.raw(":").await;
+        out.value(&connection(&row)).await;
+    };
+    out.filtered_rows("", all_connections, is_nacos, write)
+        .await?;
+    out.raw("}").await;
+    Ok(())
+}
+
+async fn clients(out: &mut JsonStream) -> Result<(), QueryError> {
+    out.raw("[").await;
+    let write = async |out: &mut JsonStream, row: ConnectionRow| {
+        out.value(&row.client_info.connection).await;
+    };
+    out.filtered_rows("", all_connections, is_nacos, write)
+        .await?;
+    out.raw("]").await;
+    Ok(())
+}
+
+/// Writes one connection, or null.
+async fn one(out: &mut JsonStream, address: SocketAddr) -> Result<(), QueryError> {
+    let query = |after| Query::Connections {
+        address: Some(address),
+        after,
+    };
+    let write = async |out: &mut JsonStream, row: ConnectionRow| {
+        let address = canonical(row.address);
+        let client = json!({
+            "clientId": row.client_info.connection,
+            "ephemeral": true,
+            "lastUpdatedTime": row.last_received_ms,
+            "clientType": "connection",
+            "connectType": "GRPC",
+            "appName": app(&row),
+            "version": row.client_info.client_version,
+            "clientIp": address.ip(),
+            "clientPort": address.port().to_string(),
+        });
+        out.value(&client).await;
+    };
+    let found = out.filtered_rows("", query, is_nacos, write).await?;
+    if found == 0 {
+        out.raw("null").await;
+    }
+    Ok(())
+}
+
+fn app(row: &ConnectionRow) -> &str {
+    row.app.as_deref().unwrap_or("-")
+}
+
+fn connection(row: &ConnectionRow) -> Value {
+    let labels = row.client_info.labels.iter();
+    let labels = labels.map(|(name, value)| (name.to_string(), value.to_string().into()));
+    let labels: Map<String, Value> = labels.collect();
+    let label = |name: &str| labels.get(name).cloned().unwrap_or_default();
+    let address = canonical(row.address);
+    json!({
+        "traced": false,
+        "connected": true,
+        "labels": labels,
+        "metaInfo": {
+            "connectType": "GRPC",
+            "clientIp": address.ip(),
+            "remoteIp": address.ip(),
+            "remotePort": address.port(),
+            "version": row.client_info.client_version,
+            "connectionId": row.client_info.connection,
+            "createTime": row.opened_ms,
+            "lastActiveTime": row.last_received_ms,
+            "appName": app(row),
+            "tenant": label("tenant"),
+            "labels": labels,
+            "sdkSource": label("source") != "cluster",
+            "clusterSource": label("source") == "cluster",
+        },
+    })
+}
+
+/// The Nacos name of a service.
+fn service(id: &DataInfoId) -> Value {
+    let namespace = match id.instance_id() {
+        DEFAULT_INSTANCE_ID => "public",
+        namespace => namespace,
+    };
+    json!({ "namespace": namespace, "group": id.group(), "serviceName": id.data_id() })
+}
+
+/// A client entry. Registration rows have no connection id, so the id's timestamp is 0; lookups
+/// ignore it.
+fn of_client(address: SocketAddr, ip: impl fmt::Display, port: u16) -> Value {
+    let address = canonical(address);
+    let client = format!("0_{}_{}", address.ip(), address.port());
+    json!({ "clientId": client, "ip": ip.to_string(), "port": port })
+}
+
+fn publisher(view: NacosView, row: &PublisherRow) -> Value {
+    let registration = &row.registration;
+    let instance = row.boxes.first().and_then(|text| Instance::parse(text));
+    let Some(Instance {
+        ip, port, cluster, ..
+    }) = instance
+    else {
+        // A publisher of another protocol, whose data is not a Nacos instance.
+        return service(&registration.data_info_id);
+    };
+    if view == NacosView::PublishersOf {
+        return of_client(registration.address, ip, port);
+    }
+    let mut published = service(&registration.data_info_id);
+    published["registeredInstance"] = json!({ "ip": ip, "port": port, "cluster": cluster });
+    published
+}
+
+fn subscriber(view: NacosView, row: &RegistrationRow) -> Value {
+    let address = canonical(row.address);
+    if view == NacosView::SubscribersOf {
+        return of_client(address, address.ip(), address.port());
+    }
+    let mut subscribed = service(&row.data_info_id);
+    subscribed["subscriberInfo"] = json!({ "app": row.app, "addr": address.to_string() });
+    subscribed
+}
+
+/// The number of clients of all protocols on each session node.
+async fn members(node: &dyn AdminNode, call: &ApiCall) -> Result<Value, ApiError> {
+    let clients = client_counts(node, call).await?;
+    let counts: Vec<_> = clients.iter().filter_map(|(_, count)| *count).collect();
+    let total = counts.iter().copied().fold(0, u64::saturating_add);
+    let average = total as f64 / counts.len().max(1) as f64;
+    let detail = clients.iter().filter_map(|(address, count)| {
+        let count = (*count)?.to_string();
+        let metric = json!({ "conCount": count, "sdkConCount": count });
+        Some(json!({ "address": address, "metric": metric }))
+    });
+    Ok(json!({
+        "detail": detail.collect::<Vec<_>>(),
+        "memberCount": clients.len(),
+        "metricsCount": counts.len(),
+        "completed": counts.len() == clients.len(),
+        "max": counts.iter().max(),
+        "min": counts.iter().min(),
+        "avg": average.round(),
+        "threshold": average * (1.0 + LOADER_FACTOR),
+        "total": total,
+    }))
+}
+
+/// The host and client count of each session node, this node first.
+async fn client_counts(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+) -> Result<Vec<(String, Option<u64>)>, ApiError> {
+    let facts = node.facts();
+    let local_count = gather::counts(node).await?.connections;
+    let own = discovery::local_host(node, &facts, &call.request);
+    let others = facts.peers.iter().filter(|other| other.roles.session);
+    let others = others.map(|other| (other.host.clone(), other.connections));
+    Ok(std::iter::once((own, Some(local_count)))
+        .chain(others)
+        .collect())
+}

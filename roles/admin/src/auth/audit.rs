@@ -1,0 +1,376 @@
+//! The audit log: one line for each admin change and each denied request.
+//!
+//! Credentials are redacted, and stored values are masked because they may be secrets.
+//! Unauthenticated clients can cause denials, so those lines are rate-limited by reason.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rollcall_base::config::redaction::{redact, redact_json, redact_value};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{ApiError, ChangeResult, ChangeWarnings};
+use rollcall_core::limits;
+use rollcall_io::clock::Clock;
+use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
+use rollcall_io::log_limit::LogLimiter;
+use serde_json::Value;
+
+use super::access::AdminGrant;
+use crate::Role;
+use crate::routes::Route;
+
+/// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
+const REFUSAL_LOG_LINES: u32 = 30;
+/// The period of the rate limit on denial lines.
+const REFUSAL_LOG_PERIOD: Duration = Duration::from_secs(60);
+/// The maximum length of the parameters in one line.
+const PARAMS_BYTES_MAX: usize = 1 << 10;
+
+/// Logs rejected requests.
+#[derive(Default)]
+pub(crate) struct AuditLog {
+    refusals: RefCell<BTreeMap<&'static str, LogLimiter>>,
+}
+
+impl AuditLog {
+    /// Logs a rejected request: as a warning if its credentials or host name were the cause,
+    /// otherwise at debug level.
+    pub(crate) fn log_rejection(
+        &self,
+        role: Role,
+        head: &RequestHead,
+        peer: SocketAddr,
+        error: &ApiError,
+    ) {
+        let (method, path, status) = (&head.method, head.uri.path(), error.status().as_u16());
+        let (ApiError::Unauthorized { why }
+        | ApiError::Forbidden { why }
+        | ApiError::Misdirected { why }) = error
+        else {
+            tracing::debug!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, %peer, problem = %error, "HTTP request failed");
+            return;
+        };
+        let mut refusals = self.refusals.borrow_mut();
+        let limiter = refusals
+            .entry(why)
+            .or_insert_with(|| LogLimiter::new(REFUSAL_LOG_LINES, REFUSAL_LOG_PERIOD));
+        if let Some(suppressed) = limiter.allow() {
+            let params = truncated(format_params(&Params::from_query(head.uri.query())));
+            tracing::warn!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, asked = params, %peer, status, why, unsaid = suppressed, "HTTP request refused");
+        }
+    }
+}
+
+/// The record of an attempted admin change, which the console shows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct AuditRecord {
+    pub(crate) at_ms: u64,
+    pub(crate) path: String,
+    pub(crate) params: String,
+    pub(crate) caller: String,
+    /// The reason, if the change was refused.
+    pub(crate) refused: Option<String>,
+    /// The ways in which the change left the registry more open.
+    pub(crate) warnings: Vec<String>,
+}
+
+thread_local! {
+    /// The latest changes. All are audited on the control executor, which also serves the console.
+    static RECENT_CHANGES: RefCell<VecDeque<AuditRecord>> = RefCell::default();
+}
+
+/// The latest changes that were made through this node, oldest first.
+pub(crate) fn recent_changes() -> VecDeque<AuditRecord> {
+    RECENT_CHANGES.with_borrow(VecDeque::clone)
+}
+
+fn remember(mut record: AuditRecord) {
+    let texts = [&mut record.path, &mut record.params, &mut record.caller].into_iter();
+    for text in texts.chain(&mut record.refused).chain(&mut record.warnings) {
+        *text = redact(text);
+    }
+    RECENT_CHANGES.with_borrow_mut(|changes| {
+        if changes.len() >= limits::CONSOLE_EVENTS_MAX {
+            changes.pop_front();
+        }
+        changes.push_back(record);
+    });
+}
+
+/// Audits a change that did not come through an admin port. Call it on the control executor.
+pub fn audit_change(
+    action: &str,
+    params: &str,
+    caller: &str,
+    peer: Option<SocketAddr>,
+    refused: Option<&str>,
+) {
+    let params = truncated(redact(params));
+    let from = peer.map(tracing::field::display);
+    match refused {
+        Some(why) => {
+            tracing::warn!(target: "rollcall::admin::audit", path = action, asked = params, peer = from, right = caller, applied = false, why, "admin change");
+        }
+        None => {
+            tracing::info!(target: "rollcall::admin::audit", path = action, asked = params, peer = from, right = caller, applied = true, "admin change");
+        }
+    }
+    remember(AuditRecord {
+        at_ms: Clock::now().wall_ms,
+        path: action.to_owned(),
+        params,
+        caller: peer.map_or_else(
+            || caller.to_owned(),
+            |peer| format!("{caller} from {}", peer.ip()),
+        ),
+        refused: refused.map(str::to_owned),
+        warnings: Vec::new(),
+    });
+}
+
+/// What a handler adds to the audit line of its change.
+#[derive(Clone)]
+struct ChangeDetail(String);
+
+/// Attaches a text for the audit line, in place of a body that must not be logged.
+pub(crate) fn with_detail(mut response: HttpResponse, detail: String) -> HttpResponse {
+    let detail = ChangeDetail(truncated(redact(&detail)));
+    response.extensions_mut().insert(detail);
+    response
+}
+
+/// An admin change in progress, which is logged when it finishes or is dropped.
+pub(crate) struct AuditEntry {
+    role: Role,
+    grant: AdminGrant,
+    path: String,
+    params: String,
+    peer: SocketAddr,
+    is_logged: bool,
+}
+
+/// Logs a change whose client disconnected before the outcome was known.
+impl Drop for AuditEntry {
+    fn drop(&mut self) {
+        if !self.is_logged {
+            let (role, grant) = (self.role.as_str(), &self.grant);
+            let Self {
+                path, params, peer, ..
+            } = self;
+            tracing::warn!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, "admin change with unknown outcome: the client disconnected");
+        }
+    }
+}
+
+impl AuditEntry {
+    pub(crate) fn new(
+        role: Role,
+        route: &Route,
+        grant: AdminGrant,
+        request: &HttpRequest,
+        params: &Params,
+    ) -> Self {
+        // Masking would miss a configuration file that was sent as the whole body.
+        let text = if route.carries_configs() {
+            format_params(params)
+        } else {
+            format_request(request, params)
+        };
+        Self {
+            role,
+            grant,
+            path: request.head.uri.path().to_owned(),
+            params: truncated(text),
+            peer: request.peer,
+            is_logged: false,
+        }
+    }
+
+    /// Logs the outcome, and records it for the console.
+    pub(crate) fn finish(mut self, outcome: &Result<HttpResponse, ApiError>, at_ms: u64) {
+        self.is_logged = true;
+        if let Ok(response) = outcome
+            && let Some(ChangeDetail(detail)) = response.extensions().get()
+        {
+            self.params = format!("{} {detail}", self.params).trim().to_owned();
+        }
+        let result = match outcome {
+            Ok(response) => response.extensions().get::<ChangeResult>().cloned(),
+            Err(error) => Some(ChangeResult::Refused(error.to_string())),
+        };
+        let warnings = outcome
+            .as_ref()
+            .ok()
+            .and_then(|it| it.extensions().get::<ChangeWarnings>());
+        let warnings = warnings.map(|it| it.0.clone()).unwrap_or_default();
+        let Self {
+            role,
+            grant,
+            path,
+            params,
+            peer,
+            ..
+        } = &self;
+        let record = AuditRecord {
+            at_ms,
+            path: path.clone(),
+            params: params.clone(),
+            caller: format!("{grant} from {}", peer.ip()),
+            refused: match &result {
+                Some(ChangeResult::Refused(why)) => Some(why.clone()),
+                _ => None,
+            },
+            warnings,
+        };
+        let role = role.as_str();
+        match result {
+            Some(ChangeResult::Refused(why)) => {
+                tracing::warn!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, applied = false, why, "admin change");
+            }
+            Some(ChangeResult::Applied(affected)) => {
+                tracing::info!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, applied = true, met = affected, "admin change");
+            }
+            None => {
+                tracing::info!(target: "rollcall::admin::audit", role, path, asked = params, %peer, right = %grant, applied = true, "admin change");
+            }
+        }
+        for warning in &record.warnings {
+            tracing::warn!(target: "rollcall::admin::audit", path, %peer, right = %grant, "{warning}");
+        }
+        remember(record);
+    }
+}
+
+/// The query and body parameters of a request, formatted for the log.
+fn format_request(request: &HttpRequest, params: &Params) -> String {
+    let texts = [format_params(params), format_body(&request.body)];
+    let texts = texts.into_iter().filter(|text| !text.is_empty());
+    texts.collect::<Vec<_>>().join(" ")
+}
+
+fn format_body(body: &[u8]) -> String {
+    if let Ok(mut value) = serde_json::from_slice::<Value>(body) {
+        mask(&mut value);
+        redact_json(&mut value);
+        return value.to_string();
+    }
+    match std::str::from_utf8(body) {
+        // Malformed JSON, XML and multipart forms cannot be masked, so none of them is shown.
+        Ok(form) if !form.trim_start().starts_with(['{', '[', '<', '-']) => {
+            format_params(&Params::from_query(Some(form)))
+        }
+        _ => format!("unparsable body of {} bytes", body.len()),
+    }
+}
+
+/// The request fields that hold a stored value or configuration entries.
+const VALUE_FIELDS: [&str; 3] = ["data", "content", "configs"];
+
+/// Hides stored values at any depth: a backup nests them in a list. The parser bounds the depth.
+fn mask(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            for name in VALUE_FIELDS {
+                if let Some(stored) = fields.get_mut(name) {
+                    *stored = "***".into();
+                }
+            }
+            fields.values_mut().for_each(mask);
+        }
+        Value::Array(values) => values.iter_mut().for_each(mask),
+        _ => (),
+    }
+}
+
+fn format_params(params: &Params) -> String {
+    let pairs = params.pairs().map(|(name, value)| {
+        if VALUE_FIELDS.contains(&name) {
+            format!("{name}=***")
+        } else {
+            // The console's metadata form sends the name of `value` in `key`.
+            let key = params.value("key").filter(|_| name == "value");
+            let (name, value) = (redact(name), redact_value(key.unwrap_or(name), value));
+            // Escaping prevents forged log lines.
+            format!("{}={}", name.escape_debug(), value.escape_debug())
+        }
+    });
+    pairs.collect::<Vec<_>>().join("&")
+}
+
+fn truncated(mut text: String) -> String {
+    if text.len() > PARAMS_BYTES_MAX {
+        let end = text.floor_char_boundary(PARAMS_BYTES_MAX);
+        let more = text.len() - end;
+        text.truncate(end);
+        text.push_str(&format!("… and {more} more bytes"));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_are_shown_and_stored_values_are_not() {
+        let put = br#"{"dataId":"a","version":1,"data":"s3cret"}"#;
+
+        assert_eq!(
+            format_body(put),
+            r#"{"dataId":"a","version":1,"data":"***"}"#
+        );
+        assert_eq!(
+            format_body(b"ips=10.0.0.7;10.0.0.8"),
+            "ips=10.0.0.7;10.0.0.8"
+        );
+        assert_eq!(format_body(b"ips=10.0.0.7&app=pay"), "ips=10.0.0.7&app=pay");
+        assert_eq!(format_body(b"data=s3cret&x=1"), "data=***&x=1");
+        assert_eq!(format_body(b""), "");
+        let backup = br#"{"values":[{"dataId":"a","data":"s3cret"}]}"#;
+        assert_eq!(
+            format_body(backup),
+            r#"{"values":[{"dataId":"a","data":"***"}]}"#
+        );
+        for broken in [
+            &put[..put.len() - 1],
+            b"[\"data\", \"s3cret",
+            b"\xff s3cret",
+        ] {
+            assert!(!format_body(broken).contains("s3cret"));
+        }
+    }
+
+    #[test]
+    fn credentials_in_a_body_are_redacted() {
+        for body in [
+            "%70assword=a+%26+s3cret",
+            "password%3Ds3cret",
+            "key=db.password&value=s3cret",
+            r#"{"a":{"accessToken":["s3cret"]}}"#,
+            "--b\r\nContent-Disposition: form-data; name=password\r\n\r\ns3cret",
+        ] {
+            assert!(!format_body(body.as_bytes()).contains("s3cret"), "{body}");
+        }
+    }
+
+    #[test]
+    fn the_oldest_change_is_dropped() {
+        (0..1_000)
+            .for_each(|number| audit_change("override", &number.to_string(), "token", None, None));
+
+        let changes = recent_changes();
+        assert_eq!(changes.len(), limits::CONSOLE_EVENTS_MAX);
+        assert_eq!(changes.back().map(|it| &*it.params), Some("999"));
+    }
+
+    #[test]
+    fn parameters_cannot_forge_log_lines_or_flood_the_log() {
+        let forged = format_body(b"ips=1%0a2026-01-01 INFO forged");
+        let long = truncated("x".repeat(1 << 20));
+
+        assert!(!forged.contains('\n'), "{forged}");
+        assert!(long.len() < PARAMS_BYTES_MAX + 50, "{}", long.len());
+    }
+}

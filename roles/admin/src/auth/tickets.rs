@@ -1,0 +1,273 @@
+//! Sign-in tickets for the console. A browser cannot send a bearer token when it follows a link, so
+//! it gets a cookie that stands in for the secret.
+//!
+//! ```text
+//! valid secret in a form ──► ticket: key name, expiry, and a proof that only nodes can compute
+//! request with a ticket  ──► authorized as if it carried the secret
+//! ```
+//!
+//! A ticket is valid on all nodes of a cluster, becomes invalid when its secret changes, and does
+//! not reveal the secret.
+
+use std::time::Duration;
+
+use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderValue, ORIGIN};
+use hyper::{HeaderMap, Method};
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use rollcall_base::config::MaskedString;
+use rollcall_base::http::access::{AccessPolicy, bearer};
+use rollcall_core::auth::AccessKey;
+use rollcall_core::cluster::link::Secret;
+use rollcall_core::meta::MetaState;
+use rollcall_io::host::random_bytes;
+use rollcall_io::http::RequestHead;
+
+use super::access::VerifiedSecret;
+
+/// The cookie's name. Browsers send the cookie only to this host, but to all of its ports.
+const COOKIE_NAME: &str = "rollcall";
+/// The path prefix under which a ticket is sent and accepted.
+const PATH: &str = "/console";
+/// A ticket's lifetime: one working day.
+const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
+/// The key derivation label of ticket proofs.
+const PURPOSE: &str = "rollcall console";
+/// The key name in a ticket for `[admin] token`. No access key has this name.
+const TOKEN_KEY_NAME: &str = "";
+
+/// Issues and verifies tickets.
+pub(crate) struct Tickets {
+    root: Secret,
+}
+
+impl Tickets {
+    /// Without a cluster secret, a random one is used, and tickets are valid only on this node
+    /// until it exits.
+    pub(crate) fn new(access: &AccessPolicy) -> Self {
+        let random_secret = || {
+            let text = random_bytes::<32>().map(|byte| format!("{byte:02x}"));
+            Secret::new(text.concat().as_bytes()).expect("the length is valid for a secret")
+        };
+        Self {
+            root: access.root_secret.clone().unwrap_or_else(random_secret),
+        }
+    }
+
+    /// The cookie for a credential, or `None` if that is neither the token nor an access key.
+    pub(crate) fn issue(
+        &self,
+        credential: &str,
+        access: &AccessPolicy,
+        meta_state: &MetaState,
+        now_ms: u64,
+        is_tls: bool,
+    ) -> Option<HeaderValue> {
+        let key_name = match credential.split_once(':') {
+            _ if is_same(access.token.as_ref(), credential) => TOKEN_KEY_NAME,
+            Some((name, _))
+                if is_same(
+                    key_credential(name, access, meta_state).as_ref(),
+                    credential,
+                ) =>
+            {
+                name
+            }
+            _ => return None,
+        };
+        let expires_ms = now_ms
+            + u64::try_from(LIFETIME.as_millis())
+                .expect("the ticket lifetime in milliseconds fits in u64");
+        let proof = self.proof(credential, expires_ms);
+        let key_name = utf8_percent_encode(key_name, NON_ALPHANUMERIC);
+        let secure = if is_tls { "; Secure" } else { "" };
+        let age = LIFETIME.as_secs();
+        let text = format!(
+            "{COOKIE_NAME}={expires_ms}.{proof}.{key_name}; Path={PATH}; Max-Age={age}; HttpOnly; SameSite=Strict{secure}"
+        );
+        HeaderValue::from_str(&text).ok()
+    }
+
+    /// The cookie that deletes a ticket.
+    pub(crate) fn clear_cookie() -> HeaderValue {
+        HeaderValue::from_static("rollcall=; Path=/console; Max-Age=0; HttpOnly; SameSite=Strict")
+    }
+
+    /// Returns the request with its ticket's secret added as a bearer token. Returns `None` if it
+    /// has no valid ticket or already has a bearer token.
+    pub(crate) fn redeem(
+        &self,
+        head: &RequestHead,
+        access: &AccessPolicy,
+        meta_state: &MetaState,
+        now_ms: u64,
+    ) -> Option<RequestHead> {
+        let path = head.uri.path();
+        let subpath = path.strip_prefix(PATH)?;
+        let is_console_path = subpath.is_empty() || subpath.starts_with('/');
+        if !is_console_path || bearer(&head.headers).is_some() || !is_read_or_same_origin(head) {
+            return None;
+        }
+        let credential = tickets(&head.headers).find_map(|ticket| {
+            let (expires_ms, rest) = ticket.split_once('.')?;
+            let (proof, key_name) = rest.split_once('.')?;
+            let expires_ms = expires_ms
+                .parse()
+                .ok()
+                .filter(|expires_ms| *expires_ms > now_ms)?;
+            let key_name = percent_decode_str(key_name).decode_utf8().ok()?;
+            let credential = match &*key_name {
+                TOKEN_KEY_NAME => access.token.clone(),
+                name => key_credential(name, access, meta_state),
+            }?;
+            let expected = MaskedString::new(self.proof(credential.reveal(), expires_ms));
+            expected.matches(proof).then_some(credential)
+        })?;
+        with_bearer(head, credential.reveal())
+    }
+
+    fn proof(&self, credential: &str, expires_ms: u64) -> String {
+        let parts = [credential.into(), expires_ms.to_le_bytes().to_vec()];
+        let proof = self.root.derive(PURPOSE, &parts);
+        proof.map(|byte| format!("{byte:02x}")).concat()
+    }
+}
+
+/// The `name:secret` credential of an access key.
+fn key_credential(
+    name: &str,
+    access: &AccessPolicy,
+    meta_state: &MetaState,
+) -> Option<MaskedString> {
+    let key = AccessKey::find(meta_state, name)?;
+    let secret = key.secret(access.root_secret.as_ref()?, name);
+    Some(MaskedString::new(format!("{name}:{secret}")))
+}
+
+/// A copy of the request with a secret that was already verified as its bearer token.
+pub(crate) fn with_bearer(head: &RequestHead, credential: &str) -> Option<RequestHead> {
+    let mut head = head.clone();
+    let credential = HeaderValue::from_str(&format!("Bearer {credential}")).ok()?;
+    head.headers.insert(AUTHORIZATION, credential);
+    head.extensions.insert(VerifiedSecret);
+    Some(head)
+}
+
+fn is_same(secret: Option<&MaskedString>, credential: &str) -> bool {
+    secret.is_some_and(|secret| secret.matches(credential))
+}
+
+fn tickets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let cookies = headers.get_all(COOKIE).iter();
+    let cookies = cookies.filter_map(|cookies| cookies.to_str().ok());
+    let pairs = cookies.flat_map(|cookies| cookies.split(';'));
+    pairs.filter_map(|pair| pair.trim().strip_prefix(COOKIE_NAME)?.strip_prefix('='))
+}
+
+/// Whether the request is a read or comes from a page of this origin. Other origins cannot see the
+/// response to a read. A form from another port of this host is same-site and carries the cookie,
+/// so its origin must be checked.
+pub(crate) fn is_read_or_same_origin(head: &RequestHead) -> bool {
+    if [Method::GET, Method::HEAD].contains(&head.method) {
+        return true;
+    }
+    let text = |name| head.headers.get(name).and_then(|it| it.to_str().ok());
+    let origin = text(ORIGIN).and_then(|origin| origin.split_once("://"));
+    let host = text(HOST).or(head.uri.authority().map(|it| it.as_str()));
+    origin.is_some_and(|(_, origin)| host == Some(origin))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TOKEN: &str = "correct-horse-battery";
+    const NOW: u64 = 1_795_365_000_000;
+
+    fn access() -> AccessPolicy {
+        AccessPolicy {
+            token: Some(MaskedString::new(TOKEN.to_owned())),
+            root_secret: Secret::new(b"what only the nodes know").ok(),
+            ..AccessPolicy::default()
+        }
+    }
+
+    fn ticket(tickets: &Tickets, access: &AccessPolicy, credential: &str) -> Option<String> {
+        let cookie = tickets.issue(credential, access, &MetaState::default(), NOW, false)?;
+        let cookie = cookie.to_str().expect("text").to_owned();
+        assert!(!cookie.contains(TOKEN) && cookie.contains("HttpOnly; SameSite=Strict"));
+        Some(cookie.split(';').next().expect("a pair").to_owned())
+    }
+
+    fn request_head(method: Method, path: &str, headers: &[(&str, &str)]) -> RequestHead {
+        let mut request = hyper::Request::builder().method(method).uri(path);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        request.body(()).expect("a request").into_parts().0
+    }
+
+    #[test]
+    fn a_ticket_is_valid_until_it_expires_or_the_secret_changes() {
+        let access = access();
+        let tickets = Tickets::new(&access);
+        let cookie = ticket(&tickets, &access, TOKEN).expect("the right secret");
+        let redeem = |cookie: &str, path: &str, access: &AccessPolicy, now| {
+            let head = request_head(Method::GET, path, &[("cookie", cookie)]);
+            let signed = tickets.redeem(&head, access, &MetaState::default(), now)?;
+            bearer(&signed.headers).map(str::to_owned)
+        };
+
+        assert_eq!(ticket(&tickets, &access, "another"), None);
+        assert_eq!(ticket(&tickets, &access, ":"), None);
+        let among_others = format!("a=b; {cookie}");
+        for path in ["/console", "/console/services"] {
+            let credential = redeem(&among_others, path, &access, NOW);
+            assert_eq!(credential.as_deref(), Some(TOKEN));
+        }
+        let of_another_node = Tickets::new(&access).redeem(
+            &request_head(Method::GET, "/console", &[("cookie", &cookie)]),
+            &access,
+            &MetaState::default(),
+            NOW,
+        );
+        assert!(of_another_node.is_some());
+
+        let changed = AccessPolicy {
+            token: Some(MaskedString::new("another-horse-battery".to_owned())),
+            ..access.clone()
+        };
+        let late = NOW + 13 * 60 * 60 * 1000;
+        let longer = cookie.replacen("=1", "=2", 1);
+        for (cookie, path, access, now) in [
+            (&*cookie, "/api/operators", &access, NOW),
+            (&*cookie, "/consoles", &access, NOW),
+            (&*cookie, "/console", &changed, NOW),
+            (&*cookie, "/console", &access, late),
+            (&*longer, "/console", &access, NOW),
+            ("rollcall=..", "/console", &access, NOW),
+            ("rollcall=", "/console", &access, NOW),
+        ] {
+            assert_eq!(redeem(cookie, path, access, now), None, "{cookie} {path}");
+        }
+    }
+
+    #[test]
+    fn a_form_is_accepted_only_from_the_same_origin() {
+        let access = access();
+        let tickets = Tickets::new(&access);
+        let cookie = ticket(&tickets, &access, TOKEN).expect("the right secret");
+        let counts = |origin: &[(&str, &str)]| {
+            let ours = [("cookie", &*cookie), ("host", "10.0.0.1:9615")];
+            let headers = [&ours[..], origin].concat();
+            let head = request_head(Method::POST, "/console/clients/off", &headers);
+            let meta_state = MetaState::default();
+            tickets.redeem(&head, &access, &meta_state, NOW).is_some()
+        };
+
+        assert!(counts(&[("origin", "http://10.0.0.1:9615")]));
+        assert!(!counts(&[]));
+        assert!(!counts(&[("origin", "null")]));
+        assert!(!counts(&[("origin", "http://10.0.0.1:8080")]));
+        assert!(!counts(&[("origin", "https://example.org")]));
+    }
+}

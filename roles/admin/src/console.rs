@@ -1,0 +1,286 @@
+//! The web console.
+//!
+//! Pages are rendered on the server from live queries. A small script refreshes them, and
+//! everything else works without it. Pages load nothing from other origins and have no inline
+//! scripts or styles, so names that clients chose are always plain text. The admin server
+//! authorizes console requests like any others.
+
+mod actions;
+mod address;
+mod cluster;
+pub(super) mod configs;
+mod connections;
+pub mod figures;
+mod history;
+mod instances;
+mod operators;
+mod overview;
+mod parts;
+mod plot;
+mod service;
+mod services;
+mod sign_in;
+mod timeline;
+
+use std::cell::RefCell;
+
+use hyper::header::{
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, LOCATION, REFERRER_POLICY,
+};
+use hyper::{Method, StatusCode};
+use maud::{DOCTYPE, Markup, html};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use rollcall_base::config::redaction::{redact_echo, redact_url};
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::{ApiError, typed};
+use rollcall_io::http::{HttpResponse, RequestHead};
+
+use crate::auth::config_rights::ConfigRights;
+use crate::endpoint::{ConsoleAsset, ConsolePage, console_path};
+use crate::node::AdminNode;
+
+pub(crate) use actions::result_page;
+pub use address::url;
+pub(crate) use history::{RecentHistory, record_history};
+pub use overview::STAGES;
+
+/// The path prefix of the console.
+pub(crate) const ROOT: &str = "/console";
+/// The content security policy: only this node's resources, and no framing.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+                      form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+const SIGN_IN: &str = "/console/sign-in";
+/// The pages of the menu.
+const MENU: [(&str, &str); 6] = [
+    (ROOT, "Overview"),
+    ("/console/services", "Services"),
+    (console_path::CONFIGS, "Config"),
+    ("/console/connections", "Connections"),
+    (timeline::PATH, "History"),
+    ("/console/operators", "Admin"),
+];
+
+/// The inputs for rendering a page.
+pub(crate) struct PageContext<'a> {
+    pub(crate) node: &'a dyn AdminNode,
+    pub(crate) params: &'a Params,
+    /// The page's path and query string.
+    pub(crate) page: &'a str,
+    pub(crate) history: &'a RefCell<RecentHistory>,
+    pub(crate) user: ConsoleUser,
+    pub(crate) configs: &'a ConfigRights,
+    /// Whether clients need a key even while none exists.
+    pub(crate) requires_keys: bool,
+    pub(crate) now_ms: u64,
+}
+
+/// The user who views a page.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ConsoleUser {
+    pub(crate) is_signed_in: bool,
+    /// Whether the user may make changes in the console.
+    pub(crate) may_operate: bool,
+    /// Whether a token or an access key exists.
+    pub(crate) can_sign_in: bool,
+}
+
+impl PageContext<'_> {
+    fn value(&self, name: &str) -> Option<&str> {
+        self.params.value(name)
+    }
+
+    /// The link to the sign-in page, which then returns to this page.
+    fn sign_in_link(&self) -> String {
+        link(SIGN_IN, &[("next", &redact_url(self.page))])
+    }
+}
+
+/// Whether a path belongs to the console.
+pub(crate) fn is_console_path(path: &str) -> bool {
+    let rest = path.strip_prefix(ROOT);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Renders a page.
+pub(super) async fn render(
+    context: &PageContext<'_>,
+    page: ConsolePage,
+) -> Result<HttpResponse, ApiError> {
+    let (title, active_path, content) = match page {
+        ConsolePage::Overview => ("Overview", ROOT, overview::page(context).await),
+        ConsolePage::Services => ("Services", MENU[1].0, services::page(context).await?),
+        ConsolePage::Service => {
+            let name = context.value("id").unwrap_or_default();
+            (name, MENU[1].0, service::page(context).await?)
+        }
+        ConsolePage::Instance => (
+            "Edit instance",
+            MENU[1].0,
+            instances::edit_page(context).await?,
+        ),
+        ConsolePage::InstanceOffline => ("Confirm", MENU[1].0, instances::offline_page(context)?),
+        ConsolePage::Config(page) => (
+            configs::TITLE,
+            MENU[2].0,
+            configs::page(context, page).await?,
+        ),
+        ConsolePage::Connections => ("Connections", MENU[3].0, connections::page(context).await?),
+        ConsolePage::History => ("History", timeline::PATH, timeline::page(context).await),
+        ConsolePage::Operators => ("Admin", MENU[5].0, operators::page(context)),
+        ConsolePage::Confirm(action) => (
+            "Confirm",
+            MENU[5].0,
+            actions::confirmation(context, action).await?,
+        ),
+        ConsolePage::SignIn => ("Sign in", "", sign_in::page(context, None)),
+        ConsolePage::Asset(file) => return Ok(file.response()),
+    };
+    let who = match page {
+        ConsolePage::SignIn => html! {},
+        _ => account_menu(context),
+    };
+    Ok(html_response(
+        StatusCode::OK,
+        layout(title, active_path, &who, &content),
+    ))
+}
+
+/// Renders the sign-in form after a failed attempt.
+pub(crate) fn sign_in_again(context: &PageContext<'_>, error: &ApiError) -> HttpResponse {
+    let content = sign_in::page(context, Some(&error.to_string()));
+    html_response(error.status(), layout("Sign in", "", &html! {}, &content))
+}
+
+/// The response to a rejected request. A GET that lacks permission is redirected to the sign-in
+/// page.
+pub(crate) fn rejection(error: &ApiError, head: &RequestHead) -> HttpResponse {
+    let is_denied = matches!(
+        error,
+        ApiError::Unauthorized { .. } | ApiError::Forbidden { .. }
+    );
+    if !is_denied || head.method != Method::GET {
+        return error_page(error);
+    }
+    let target = head
+        .uri
+        .path_and_query()
+        .map_or(ROOT, |target| target.as_str());
+    redirect(&link(SIGN_IN, &[("next", &redact_url(target))]))
+}
+
+/// Renders an error page.
+pub(crate) fn error_page(error: &ApiError) -> HttpResponse {
+    let content = html! { p { (redact_echo(&error.to_string())) } };
+    message_page(error.status(), "Request failed", &content)
+}
+
+/// Redirects to a console page. Any other target is replaced by the overview.
+pub(crate) fn redirect(to: &str) -> HttpResponse {
+    let path = to.split('?').next().unwrap_or_default();
+    let to = if is_console_path(path) { to } else { ROOT };
+    let to = HeaderValue::try_from(redact_url(to)).unwrap_or(HeaderValue::from_static(ROOT));
+    let mut response = html_response(StatusCode::SEE_OTHER, html! {});
+    response.headers_mut().insert(LOCATION, to);
+    response
+}
+
+/// Builds a URL from `path` and the non-empty parameters.
+fn link(path: &str, given: &[(&str, &str)]) -> String {
+    let mut link = path.to_owned();
+    for (name, value) in given.iter().filter(|(_, value)| !value.is_empty()) {
+        link.push(if link.len() == path.len() { '?' } else { '&' });
+        link.push_str(name);
+        link.push('=');
+        link.extend(utf8_percent_encode(value, NON_ALPHANUMERIC));
+    }
+    link
+}
+
+fn message_page(status: StatusCode, title: &str, content: &Markup) -> HttpResponse {
+    let content = html! { section.ask {
+        h1 { (title) }
+        (content)
+        p { a href=(ROOT) { "Back to the overview" } }
+    } };
+    html_response(status, layout(title, "", &html! {}, &content))
+}
+
+/// The sign-in link or sign-out button.
+fn account_menu(context: &PageContext<'_>) -> Markup {
+    html! { @if context.user.is_signed_in {
+        form method="post" action="/console/sign-out" { button.quiet { "Sign out" } }
+    } @else if context.user.can_sign_in {
+        a href=(context.sign_in_link()) { "Sign in" }
+    } }
+}
+
+fn layout(title: &str, active_path: &str, who: &Markup, content: &Markup) -> Markup {
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta name="color-scheme" content="light dark";
+                title { (title) " · Rollcall" }
+                link rel="icon" type="image/svg+xml" href="/console/icon.svg";
+                link rel="stylesheet" href="/console/style.css";
+                script src="/console/live.js" defer {}
+            }
+            body {
+                a.skip href="#content" { "Skip to content" }
+                header {
+                    a.mark href=(ROOT) { img src="/console/icon.svg" alt="" width="22" height="22"; "Rollcall" }
+                    nav aria-label="Pages" { @for (path, name) in MENU {
+                        a href=(path) aria-current=[(path == active_path).then_some("page")] { (name) }
+                    } }
+                    div.who { span #state role="status" {} (who) }
+                }
+                main #content { (content) }
+            }
+        }
+    }
+}
+
+/// Marks a response that is a page or a redirect of the console.
+#[derive(Clone, Copy)]
+struct RenderedPage;
+
+/// Wraps a page in a response. Pages show live data, so they must not be cached.
+fn html_response(status: StatusCode, page: Markup) -> HttpResponse {
+    let mut response = typed("text/html; charset=utf-8", page.into_string());
+    *response.status_mut() = status;
+    response.extensions_mut().insert(RenderedPage);
+    with_security_headers(response, "no-store")
+}
+
+impl ConsoleAsset {
+    fn response(self) -> HttpResponse {
+        let (content_type, text) = match self {
+            Self::Style => ("text/css; charset=utf-8", include_str!("console/style.css")),
+            Self::Script => (
+                "text/javascript; charset=utf-8",
+                include_str!("console/live.js"),
+            ),
+            Self::Icon => ("image/svg+xml", include_str!("console/icon.svg")),
+        };
+        // The files change with the program's version, so browsers must revalidate them.
+        with_security_headers(typed(content_type, text), "no-cache")
+    }
+}
+
+fn with_security_headers(mut response: HttpResponse, cache_control: &'static str) -> HttpResponse {
+    let resource_policy = HeaderName::from_static("cross-origin-resource-policy");
+    let headers = [
+        (CONTENT_SECURITY_POLICY, POLICY),
+        (CACHE_CONTROL, cache_control),
+        // Forms must reveal their origin to this node, but nothing to other sites.
+        (REFERRER_POLICY, "same-origin"),
+        (resource_policy, "same-origin"),
+    ];
+    for (name, value) in headers {
+        let value = HeaderValue::from_static(value);
+        response.headers_mut().insert(name, value);
+    }
+    response
+}

@@ -1,0 +1,208 @@
+//! The admin page: the current operator settings and the recent changes made through this node.
+
+use maud::{Markup, html};
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole};
+use rollcall_core::limits;
+use rollcall_core::meta::centers::Center;
+use rollcall_core::meta::cluster_settings::is_record;
+use rollcall_core::meta::overrides::is_override_id;
+use rollcall_core::meta::state::OffSince;
+use rollcall_core::meta::{Blacklist, MetaState, Switch, replicas_id};
+use rollcall_core::model::names::DataInfoId;
+
+use super::parts::pane;
+use super::{PageContext, figures, instances, link, parts};
+use crate::auth::audit::recent_changes;
+use crate::endpoint::ConsoleAction;
+
+/// The number of characters shown of a stored value.
+const VALUE_CHARS_MAX: usize = 2_000;
+
+/// `/console/operators`.
+pub(crate) fn page(context: &PageContext<'_>) -> Markup {
+    let meta_state = context.node.meta();
+    let affected = context
+        .value("met")
+        .and_then(|affected| affected.parse().ok());
+    html! {
+        h1 { "Admin" }
+        @if let Some(affected) = affected { (parts::done_notice(affected)) }
+        (pane("Switches", None, &switches(context, &meta_state)))
+        (instances::overrides_pane(context, &meta_state))
+        (disabled_clients(context, &meta_state))
+        (blacklist(meta_state.blacklist()))
+        (keys(context, &meta_state))
+        (centers(context, &meta_state))
+        (provided(&meta_state))
+        (pane("Recent changes", None, &changes(context)))
+    }
+}
+
+fn switches(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
+    let is_on = |switch| meta_state.switch(switch) != Some(false);
+    let (pushes, moves) = (
+        !meta_state.is_push_stopped(),
+        !meta_state.is_rebalancing_paused(),
+    );
+    let turn = |is_on, [off, on]: [ConsoleAction; 2]| Some(if is_on { off } else { on });
+    let pushing = turn(
+        pushes,
+        [ConsoleAction::StopPushing, ConsoleAction::ResumePushing],
+    );
+    let moving = turn(
+        moves,
+        [ConsoleAction::PauseMoves, ConsoleAction::ResumeMoves],
+    );
+    let renews = "Check session nodes against data nodes and repair differences";
+    let expires = "Expire publishers whose client or session node is gone";
+    let rows = [
+        ("Push changes to subscribers", pushes, pushing),
+        ("Rebalance slots between nodes", moves, moving),
+        (renews, is_on(Switch::SessionRenew), None),
+        (expires, is_on(Switch::DatumExpire), None),
+    ];
+    html! {
+        ul.switches { @for (what, is_on, action) in rows { li {
+            span.state.on[is_on] { (if is_on { "on" } else { "off" }) }
+            span { (what) }
+            @if let (true, Some(action)) = (context.user.may_operate, action) {
+                a href=(action.path()) { (if is_on { "Turn off…" } else { "Turn on…" }) span.unseen { " " (what) } }
+            }
+        } } }
+        @if let Some(copies) = meta_state.replicas() { p.soft { "Replication factor: " (copies) "." } }
+        @if meta_state.is_shutdown_requested() { p.notice { "A shutdown of the session nodes was requested." } }
+    }
+}
+
+fn disabled_clients(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
+    let whole = meta_state.clients_off().map(|off| ("", off));
+    let apps = meta_state.apps_off().map(|(app, off)| (&**app, off));
+    let all: Vec<_> = whole.chain(apps).collect();
+    let visible = &all[..all.len().min(limits::CONSOLE_REGISTRATIONS_MAX)];
+    let content = html! {
+        @if all.is_empty() { p.none { "None." } } @else { (disabled_table(context, visible)) }
+        @if context.user.may_operate { form.search action=(ConsoleAction::DisableClients.path()) {
+            label { span { "Address" } input name="ips" required placeholder="10.0.0.7"; }
+            label { span { "Application (optional)" } input name="app"; }
+            button { "Disable…" }
+        } } @else { (parts::read_only_notice(context)) }
+    };
+    pane("Disabled clients", Some(all.len()), &content)
+}
+
+fn disabled_table(context: &PageContext<'_>, visible: &[(&str, &OffSince)]) -> Markup {
+    html! { div.wide { table {
+        thead { tr {
+            th scope="col" { "Address" } th scope="col" { "Application" } th scope="col" { "Disabled" }
+            @if context.user.may_operate { th scope="col" { span.unseen { "Actions" } } }
+        } }
+        tbody { @for (app, off) in visible { tr {
+            @let ip = off.client.ip.to_string();
+            th scope="row" { (ip) }
+            td { @if app.is_empty() { span.soft { "all" } } @else { (app) } }
+            td { (match (off.client.publishers, off.client.subscribers) {
+                (true, true) => "publishing and subscribing",
+                (true, false) => "publishing",
+                _ => "subscribing",
+            }) }
+            @if context.user.may_operate { td {
+                a href=(link(ConsoleAction::EnableClients.path(), &[("ips", &ip), ("app", app)])) { "Enable…" span.unseen { " " (ip) " " (app) } }
+            } }
+        } } }
+    } } }
+}
+
+fn blacklist(blacklist: &Blacklist) -> Markup {
+    let sides = [
+        ("Publisher blacklist", &blacklist.publishers),
+        ("Subscriber blacklist", &blacklist.subscribers),
+    ];
+    let sides = sides.iter().filter(|(_, addresses)| !addresses.is_empty());
+    html! { @for (title, addresses) in sides {
+        @let visible = addresses.iter().take(limits::CONSOLE_REGISTRATIONS_MAX);
+        (pane(title, Some(addresses.len()), &html! { p { @for address in visible { code { (address) } " " } } }))
+    } }
+}
+
+fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
+    let keys = AccessKey::all(meta_state);
+    let is_open = keys.is_empty() && !context.requires_keys;
+    let anonymous = keys.get(ANONYMOUS);
+    let content = html! {
+        @if is_open { p.notice { "The registry is open: anyone who can connect may publish and subscribe to every service, and read and write every configuration entry." } }
+        @if anonymous.is_some_and(|key| [&key.publish, &key.subscribe, &key.read_config, &key.write_config].iter().any(|it| !it.is_empty())) {
+            p.notice { "Anyone, even without a key, has the permissions of " code { (ANONYMOUS) } "." }
+        }
+        @if keys.is_empty() { p.none { "No access keys are defined." } } @else { div.wide { table {
+            thead { tr {
+                th scope="col" { "Key" } th scope="col" { "May publish" } th scope="col" { "May subscribe to" }
+                th scope="col" { "May read config" } th scope="col" { "May write config" } th scope="col" { "Admin role" }
+            } }
+            tbody { @for (name, key) in &keys { tr {
+                th scope="row" { (name) }
+                td data-before="publishes" { @for pattern in &key.publish { code { (pattern) } " " } }
+                td data-before="subscribes to" { @for pattern in &key.subscribe { code { (pattern) } " " } }
+                td data-before="reads" { @for pattern in &key.read_config { code { (pattern) } " " } }
+                td data-before="writes" { @for pattern in &key.write_config { code { (pattern) } " " } }
+                td { @if key.power() > AdminRole::Nothing { span.badge { (key.power().as_str()) } } }
+            } } }
+        } } }
+    };
+    pane("Access keys", Some(keys.len()), &content)
+}
+
+fn centers(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
+    let centers = Center::all(meta_state);
+    let content = html! {
+        @if centers.is_empty() { p.none { "None. The local data center is " (context.node.facts().data_center) "." } } @else { div.wide { table {
+            thead { tr { th scope="col" { "Data center" } th scope="col" { "Servers" } } }
+            tbody { @for center in &centers { tr {
+                th scope="row" { (center.name) }
+                td { @for server in &center.servers { code { (server) } " " } }
+            } } }
+        } } }
+    };
+    pane("Remote data centers", Some(centers.len()), &content)
+}
+
+/// Whether another section of the page shows this value.
+fn is_shown_elsewhere(id: &DataInfoId) -> bool {
+    let mut switches = Switch::ALL.into_iter();
+    AccessKey::is_key_id(id)
+        || Center::is_center_id(id)
+        || is_override_id(id)
+        || *id == replicas_id()
+        || *id == Blacklist::data_info_id()
+        || switches.any(|switch| switch.data_info_id() == *id)
+}
+
+fn provided(meta_state: &MetaState) -> Markup {
+    let values = meta_state.all_provided();
+    let values = values.filter_map(|(id, provided)| Some((id, provided.value.as_deref()?)));
+    let values: Vec<_> = values
+        .filter(|(id, _)| !is_shown_elsewhere(id) && !is_record(id))
+        .collect();
+    let content = html! {
+        @if values.is_empty() { p.none { "None." } }
+        @for (id, value) in values.iter().take(limits::CONSOLE_REGISTRATIONS_MAX) { details {
+            summary { (id.data_id()) (parts::scope_badges(id)) span.soft { " " (figures::bytes(value.len() as u64)) } }
+            pre { (value.chars().take(VALUE_CHARS_MAX).collect::<String>()) }
+        } }
+        @if values.len() > limits::CONSOLE_REGISTRATIONS_MAX { p.soft { "Showing the first " (limits::CONSOLE_REGISTRATIONS_MAX) "." } }
+    };
+    pane("Persistent data", Some(values.len()), &content)
+}
+
+fn changes(context: &PageContext<'_>) -> Markup {
+    let changes = recent_changes();
+    html! { @if changes.is_empty() { p.none { "None since this node started. Each node lists and logs the changes made through it." } } @else {
+        ol.events { @for change in changes.iter().rev() { li {
+            span.when { (figures::ago(context.now_ms, change.at_ms)) }
+            div {
+                code { (change.path) } " " (change.params) span.soft { " by " (change.caller) }
+                @if let Some(why) = &change.refused { span.lacking { " rejected: " (why) } }
+                @for warning in &change.warnings { p.notice { "Warning: " (warning) } }
+            }
+        } } }
+    } }
+}

@@ -1,0 +1,81 @@
+//! Page fragments that several pages share.
+
+use maud::{Markup, html};
+use rollcall_core::model::names::{DataInfoId, Name};
+
+use super::{PageContext, figures, link};
+
+/// Content that the script refreshes every `every_seconds` while the page is visible.
+pub(crate) fn live(every_seconds: u32, content: Markup) -> Markup {
+    html! { div #live data-every=(every_seconds) { (content) } }
+}
+
+/// A section with its title, and possibly a count, at the side.
+pub(crate) fn pane(title: &str, count: Option<usize>, content: &Markup) -> Markup {
+    html! { section.pane {
+        h2 { (title) @if let Some(count) = count { " " span.soft { (figures::count(count as u64)) } } }
+        div { (content) }
+    } }
+}
+
+/// The URL of a service's page.
+pub(crate) fn service_link(id: &DataInfoId) -> String {
+    link("/console/service", &[("id", &id.to_string())])
+}
+
+/// A service name with its last segment emphasized, and line breaks allowed after each dot.
+pub(crate) fn name(data_id: &str) -> Markup {
+    let package = data_id.split(':').next().unwrap_or_default();
+    let (package, own) = data_id.split_at(package.rfind('.').map_or(0, |dot| dot + 1));
+    html! {
+        @if !package.is_empty() { span.package { @for part in package.split_inclusive('.') { (part) wbr; } } }
+        (own)
+    }
+}
+
+/// Badges for the group and tenant, unless they are the defaults.
+pub(crate) fn scope_badges(id: &DataInfoId) -> Markup {
+    let usual = DataInfoId::new("", "", "");
+    html! { span.belongs {
+        @if id.group() != usual.group() { " " span.badge title="group" { (id.group()) } }
+        @if id.instance_id() != usual.instance_id() { " " span.badge title="namespace" { (id.instance_id()) } }
+    } }
+}
+
+/// A notice naming the nodes that did not respond, so that incomplete results are recognizable.
+pub(crate) fn unresponsive_notice(nodes: &[Name]) -> Markup {
+    html! { @if !nodes.is_empty() {
+        p.notice { "Incomplete results: " (match nodes {
+            [one] if one.is_empty() => "this node did not respond in time.".to_owned(),
+            nodes => format!("{} did not respond in time.", nodes.join(", ")),
+        }) }
+    } }
+}
+
+/// Links to the first and the next page.
+pub(crate) fn pagination(is_later_page: bool, first: String, next: Option<String>) -> Markup {
+    html! { @if is_later_page || next.is_some() { nav.pages aria-label="Pagination" {
+        @if is_later_page { a href=(first) { "First page" } }
+        @if let Some(next) = next { a rel="next" href=(next) { "Next page" } }
+    } } }
+}
+
+/// Explains to a read-only user how to get permission for changes.
+pub(crate) fn read_only_notice(context: &PageContext<'_>) -> Markup {
+    let user = &context.user;
+    html! { p.soft {
+        @if user.is_signed_in { "Your access key is read-only." }
+        @else if user.can_sign_in { a href=(context.sign_in_link()) { "Sign in" } " to make changes." }
+        @else {
+            "The console is read-only until a credential exists. Set " code { "[admin] token" } ", or create an access key with "
+            code { "rollcall access add-key NAME --may operate" } "."
+        }
+    } }
+}
+
+/// The confirmation shown after a change.
+pub(crate) fn done_notice(affected: u64) -> Markup {
+    html! { p.notice.well role="status" {
+        "Done." @if affected > 0 { " " (figures::count(affected)) @if affected == 1 { " client affected." } @else { " clients affected." } }
+    } }
+}

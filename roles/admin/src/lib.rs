@@ -1,0 +1,86 @@
+//! The HTTP server for operators and for server discovery: health, diagnostics, admin changes,
+//! metrics and the web console.
+//!
+//! As in SOFARegistry, each role has its own port and route table. No registry state lives here:
+//! the handlers query the cores through [`AdminNode`] and aggregate the results.
+//!
+//! A request passes `server`, `routes` and `auth`, then reaches a handler in `api`, `metrics` or
+//! `console`. `survey` runs the cluster-wide queries that the API and the console share.
+//!
+//! This crate is internal to the `rollcall` binary and may change in any release.
+#![forbid(unsafe_code)]
+
+pub mod api;
+mod auth;
+pub mod catalog;
+pub mod configs;
+pub mod console;
+mod endpoint;
+mod faults;
+mod gather;
+pub mod history;
+pub mod metrics;
+mod node;
+pub mod overrides;
+mod peer_query;
+mod routes;
+mod server;
+mod survey;
+
+#[cfg(test)]
+mod fake;
+#[cfg(test)]
+mod tests;
+
+pub use node::{
+    AdminNode, AdvertisedBolt, ClusterFacts, ConfigFacts, DiscoveryPreference, LargeResponsePermit,
+    NodeEntry, NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome, QueryError,
+    RaftFacts, Roles, SlotFacts,
+};
+pub use peer_query::AdminPeerQuery;
+pub use rollcall_base::http::access::AccessPolicy;
+pub use server::AdminServer;
+
+pub use api::busiest::{BusiestServices, BusyService};
+pub use api::centers::configure as configure_center;
+pub use api::health::readiness;
+pub use api::nacos::moves::redirects;
+pub(crate) use api::services::names as service_names;
+pub use api::services::resolve as services_named;
+pub use auth::audit::audit_change;
+pub use gather::counts;
+pub use routes::is_nacos_admin_path;
+pub use survey::listing::ServiceEntry;
+pub use survey::load::NodeLoad;
+pub use survey::registration::{InstanceState, Registration, RegistrationKind, RegistrationList};
+
+/// The SOFARegistry server that an HTTP port stands in for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Role {
+    /// Server discovery for clients; port 9603 by default.
+    Session,
+    /// Admin changes; port 9615 by default.
+    Meta,
+    /// Inspection of stored data; port 9622 by default.
+    Data,
+}
+
+impl Role {
+    /// The role's name in logs and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Session => "session",
+            Self::Meta => "meta",
+            Self::Data => "data",
+        }
+    }
+
+    /// Whether a node with these roles has this one.
+    fn is_in(self, roles: Roles) -> bool {
+        match self {
+            Self::Session => roles.session,
+            Self::Meta => roles.meta,
+            Self::Data => roles.data,
+        }
+    }
+}

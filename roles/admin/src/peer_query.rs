@@ -1,0 +1,175 @@
+//! The queries that one node's admin server sends to another node.
+//!
+//! They are defined apart from the code that answers them, because both that code and the
+//! `AdminNode` trait depend on them. They are serialized on peer links, so the order of variants
+//! and fields is fixed.
+
+mod catalog;
+mod scan;
+
+use std::net::{IpAddr, SocketAddr};
+
+use rollcall_core::history::HistoryFilter;
+use rollcall_core::meta::balance::Transfers;
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::dns::NameSearch;
+use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_core::query::AdminCommand;
+use serde::{Deserialize, Serialize};
+
+pub(super) use catalog::{CatalogPeerQuery, PageRequest, ScanFilter};
+pub(super) use scan::{RowFilter, ScanPosition, ScanRequest, ScanTable};
+
+/// A query that a node sends to a peer on behalf of a caller.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum AdminPeerQuery {
+    /// A service's registrations on the peer's connections.
+    Registrations(RegistrationKinds, DataInfoId),
+    /// A service with all its publishers, if the peer stores it.
+    Datum(DataInfoId),
+    /// The names of the peer's services that have publishers, in the tenant and group of this id.
+    Services(DataInfoId),
+    /// The peer's part of a survey.
+    Console(Survey),
+    /// The peer's services that match these DNS names.
+    Named(Vec<NameSearch>),
+    /// A query for an instance override. Its answer is bincode.
+    Overrides(OverrideQuery),
+    /// A part of a request to SOFARegistry's operator API.
+    Operator(OperatorQuery),
+    /// A step in balancing clients.
+    Balance(BalanceQuery),
+    /// A query for the Nacos catalog. Its answer is bincode.
+    Catalog(CatalogPeerQuery),
+    /// A query about the history of changes.
+    History(HistoryQuery),
+}
+
+impl AdminPeerQuery {
+    /// The lowest link protocol that has this query.
+    pub fn protocol(&self) -> u8 {
+        match self {
+            Self::Overrides(_) => 3,
+            Self::Operator(_) | Self::Balance(_) | Self::Catalog(_) => 4,
+            Self::Console(Survey::Scan(_) | Survey::Health(_)) | Self::History(_) => 5,
+            _ => 1,
+        }
+    }
+}
+
+/// What a node asks for the history of changes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum HistoryQuery {
+    /// To a data node: the entries in its files.
+    Search(HistoryFilter),
+    /// To a data node: store the note with this JSON.
+    Note(String),
+    /// To the owner of a service: the version of its list.
+    Version(DataInfoId),
+    /// To a session or data node: its subscribers, with their acknowledgements.
+    Subscribers(HistoryFilter),
+}
+
+/// What a node asks to move clients between nodes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum BalanceQuery {
+    /// To a heavy node: move this many clients to each of these nodes.
+    Transfer(Transfers),
+    /// To a light node: its Nacos address. An unspecified IP address stands for its advertised host.
+    NacosListener,
+}
+
+/// What a node asks before it changes an override, or to show instances.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum OverrideQuery {
+    /// To the owner of a service: who has registered an address, and whether this many bytes of
+    /// metadata can be added to its instances.
+    Occupancy(DataInfoId, InstanceAddress, usize),
+    /// To the owner of a service: its publishers, or those of one address.
+    Publishers(DataInfoId, Option<InstanceAddress>),
+    /// To the leader: the version of a stored value. Only earlier releases ask this.
+    Version(DataInfoId),
+    /// To the owner of a service: whether its list has room for an instance of this size.
+    Room(DataInfoId, usize),
+}
+
+/// What a node asks others in order to answer SOFARegistry's operator API.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum OperatorQuery {
+    /// To a session node: the version of the list of disabled clients that it has applied.
+    DisabledVersion,
+    /// To a session node: the addresses in that list.
+    DisabledAddresses,
+    /// To a session node: run this command, and count the affected connections.
+    Execute(AdminCommand),
+    /// To a session node: the services of the clients at these addresses.
+    ClientServices(Vec<IpAddr>),
+    /// To a meta node: the voters.
+    Voters,
+    /// To a session node: the nodes of other data centers that have the role with this name.
+    CenterNodes(String),
+}
+
+/// The kinds of registrations to include.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct RegistrationKinds {
+    pub(super) subscribers: bool,
+    pub(super) watchers: bool,
+    pub(super) publishers: bool,
+}
+
+/// A query that is sent to every node, and whose results are merged.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Survey {
+    /// One page of services.
+    Services(ServiceFilter),
+    /// The publishers and subscribers of one service.
+    Service(DataInfoId),
+    /// One page of client connections.
+    Connections(ConnectionFilter),
+    /// The most frequently changing services whose names contain this text.
+    Busiest(String),
+    /// The number of subscribers of each of these services.
+    Followed(Vec<DataInfoId>),
+    /// The counters of each core.
+    Load,
+    /// One page of a table, for a cluster-wide listing.
+    Scan(ScanRequest),
+    /// The version and the instance counts of each of these services.
+    Health(Vec<DataInfoId>),
+}
+
+/// Selects a page of services.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ServiceFilter {
+    /// A case-insensitive substring of the name.
+    pub(super) named: String,
+    /// The page starts after this id.
+    pub(super) after: String,
+}
+
+/// Selects a page of connections. An empty field matches everything.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ConnectionFilter {
+    /// An address, with or without a port, or a prefix of one.
+    pub(super) address: String,
+    /// The application name.
+    pub(super) app: TextMatch,
+    pub(super) zone: String,
+    pub(super) protocol: String,
+    /// The page starts after this address.
+    pub(super) after: Option<SocketAddr>,
+}
+
+/// A case-insensitive substring, or an exact value.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum TextMatch {
+    Part(String),
+    Whole(String),
+}
+
+impl Default for TextMatch {
+    fn default() -> Self {
+        Self::Part(String::new())
+    }
+}

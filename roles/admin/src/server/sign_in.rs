@@ -1,0 +1,112 @@
+//! The handlers for signing in to the console and signing out.
+
+use hyper::Method;
+use hyper::header::SET_COOKIE;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::auth::{AccessKey, AdminRole};
+use rollcall_io::http::{HttpResponse, RequestHead};
+
+use super::AdminServer;
+use crate::api::ApiCall;
+use crate::auth::access;
+use crate::auth::tickets::{Tickets, is_read_or_same_origin, with_bearer};
+use crate::console::{self, ConsoleUser, PageContext};
+use crate::{Role, routes};
+
+const INVALID_SECRET: &str = "invalid token or access key";
+
+impl AdminServer {
+    /// The request with its ticket's secret as a bearer token, if it has a valid ticket.
+    pub(super) fn signed_in(&self, head: &RequestHead) -> Option<RequestHead> {
+        self.tickets
+            .redeem(head, &self.access, &self.node.meta(), self.node.wall_ms())
+    }
+
+    /// Collects the inputs for rendering a console page.
+    pub(super) fn page_context<'a>(&'a self, call: &'a ApiCall) -> PageContext<'a> {
+        let user = ConsoleUser {
+            is_signed_in: self.signed_in(&call.request.head).is_some(),
+            may_operate: call.admin_role >= AdminRole::Operate,
+            can_sign_in: self.access.token.is_some() || AccessKey::any_exists(&self.node.meta()),
+        };
+        let address = call.request.head.uri.path_and_query();
+        PageContext {
+            node: &*self.node,
+            params: &call.params,
+            page: address.map_or("", |address| address.as_str()),
+            history: &self.history,
+            user,
+            configs: &call.configs,
+            requires_keys: self.access.requires_keys,
+            now_ms: self.node.wall_ms(),
+        }
+    }
+
+    /// `/console/sign-in` with the form fields `secret` and `next`.
+    pub(super) fn sign_in(&self, role: Role, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+        let (head, peer) = (&call.request.head, call.request.peer);
+        check_origin(head)?;
+        let form = Params::from_form(&head.headers, &call.request.body)?;
+        let retry = |error| {
+            self.on_rejected(role, head, peer, &error);
+            let context = PageContext {
+                params: &form,
+                ..self.page_context(call)
+            };
+            Ok(console::sign_in_again(&context, &error))
+        };
+        let secret = form.value("secret").unwrap_or_default();
+        let checked = access::check_secret(&self.access, secret, peer, &self.node.meta());
+        if let Err(wait) = checked {
+            return retry(ApiError::TooManyAttempts { wait });
+        }
+        let (now_ms, is_tls) = (self.node.wall_ms(), call.request.is_tls);
+        let cookie = self
+            .tickets
+            .issue(secret, &self.access, &self.node.meta(), now_ms, is_tls);
+        let Some(cookie) = cookie else {
+            return retry(ApiError::Unauthorized {
+                why: INVALID_SECRET,
+            });
+        };
+        if let Err(error) = self.check_may_view(role, call, secret) {
+            return retry(error);
+        }
+        let mut response = console::redirect(form.value("next").unwrap_or_default());
+        response.headers_mut().insert(SET_COOKIE, cookie);
+        Ok(response)
+    }
+
+    /// Checks that the secret allows viewing the console. An access key may allow only publishing.
+    fn check_may_view(&self, role: Role, call: &ApiCall, secret: &str) -> Result<(), ApiError> {
+        let (head, peer) = (&call.request.head, call.request.peer);
+        let invalid = ApiError::Unauthorized {
+            why: INVALID_SECRET,
+        };
+        let head = with_bearer(head, secret).ok_or(invalid)?;
+        let overview = routes::find(role, &Method::GET, console::ROOT)?.route;
+        let checked = access::check(&self.access, overview, &head, peer, &self.node.meta());
+        checked.map(drop)
+    }
+}
+
+/// `/console/sign-out`.
+pub(super) fn sign_out(call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_origin(&call.request.head)?;
+    let mut response = console::redirect("");
+    response
+        .headers_mut()
+        .insert(SET_COOKIE, Tickets::clear_cookie());
+    Ok(response)
+}
+
+fn check_origin(head: &RequestHead) -> Result<(), ApiError> {
+    if is_read_or_same_origin(head) {
+        Ok(())
+    } else {
+        Err(ApiError::Forbidden {
+            why: "cross-origin form rejected; submit it from the console of this node",
+        })
+    }
+}

@@ -1,0 +1,166 @@
+//! Tests of the three ports, against responses captured from SOFARegistry 5.4.2 and 6.6.3.
+
+mod clients;
+mod console;
+mod data;
+mod discovery;
+mod health;
+mod meta;
+mod nacos;
+mod peers;
+mod requests;
+mod session;
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::{HeaderMap, Method, StatusCode};
+use rollcall_core::meta::{OffClient, RegistrationSide};
+use rollcall_core::model::clients::ClientSelector;
+use rollcall_core::model::names::CoreId;
+use rollcall_core::query::AdminCommand;
+use rollcall_io::http::{Admitted, HttpRequest, HttpService};
+use serde_json::{Value, json};
+
+use super::fake::{self, CLIENT, FakeCore, FakeNode};
+use super::server::AdminPort;
+use super::*;
+
+const SESSION: Role = Role::Session;
+const META: Role = Role::Meta;
+const DATA: Role = Role::Data;
+
+const ECHO: &str = "com.example.golden.Echo%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT_GROUP";
+
+/// A response as a client receives it.
+#[derive(Debug)]
+struct TestResponse {
+    status: StatusCode,
+    headers: HeaderMap,
+    body: String,
+}
+
+impl TestResponse {
+    fn json(&self) -> Value {
+        serde_json::from_str(&self.body).expect("JSON")
+    }
+
+    fn content_type(&self) -> &str {
+        self.headers
+            .get("content-type")
+            .map_or("", |value| value.to_str().expect("text"))
+    }
+
+    fn is_ok(&self, content_type: &str, body: &str) -> bool {
+        self.status == StatusCode::OK && self.content_type() == content_type && self.body == body
+    }
+}
+
+/// One client's connection to a port.
+struct TestPort {
+    admin: Rc<AdminServer>,
+    role: Role,
+    peer: SocketAddr,
+    local: SocketAddr,
+    is_tls: bool,
+    headers: HeaderMap,
+}
+
+impl TestPort {
+    fn of(node: &Rc<FakeNode>, role: Role) -> Self {
+        Self {
+            admin: AdminServer::new(Rc::new(Rc::clone(node)), AccessPolicy::default()),
+            role,
+            peer: at("127.0.0.1:40000"),
+            local: at("127.0.0.1:9603"),
+            is_tls: false,
+            headers: HeaderMap::new(),
+        }
+    }
+
+    fn between(mut self, peer: &str, local: &str) -> Self {
+        (self.peer, self.local) = (at(peer), at(local));
+        self
+    }
+
+    /// Marks the connection as TLS.
+    fn with_tls(self) -> Self {
+        Self {
+            is_tls: true,
+            ..self
+        }
+    }
+
+    fn with(mut self, name: &'static str, value: &str) -> Self {
+        self.headers
+            .insert(name, value.parse().expect("a header value"));
+        self
+    }
+
+    fn get(&self, path: &str) -> TestResponse {
+        self.send(Method::GET, path, "")
+    }
+
+    fn post(&self, path: &str, body: &str) -> TestResponse {
+        self.send(Method::POST, path, body)
+    }
+
+    fn send(&self, method: Method, path: &str, body: &str) -> TestResponse {
+        let mut request = hyper::Request::new(());
+        *request.method_mut() = method;
+        *request.uri_mut() = path.parse().expect("a path");
+        *request.headers_mut() = self.headers.clone();
+        let request = HttpRequest {
+            head: request.into_parts().0,
+            body: Bytes::from(body.to_owned()),
+            peer: self.peer,
+            local: self.local,
+            is_tls: self.is_tls,
+        };
+        let port = AdminPort {
+            admin: Rc::clone(&self.admin),
+            role: self.role,
+            to_clients: None,
+            is_client_path: rollcall_base::http::is_v1_path,
+        };
+        let response = match port.admit(&request.head, self.peer) {
+            Ok(Admitted::Here {
+                context: admitted, ..
+            }) => run_ready(port.answer(admitted, request)),
+            Ok(Admitted::Handoff(_)) => panic!("nobody else answers"),
+            Err(refusal) => *refusal,
+        };
+        let (head, body) = response.into_parts();
+        let body = run_ready(body.collect()).expect("a whole body").to_bytes();
+        let body = String::from_utf8(body.to_vec()).expect("text");
+        TestResponse {
+            status: head.status,
+            headers: head.headers,
+            body,
+        }
+    }
+}
+
+/// Runs a future that is immediately ready.
+fn run_ready<T>(future: impl Future<Output = T>) -> T {
+    match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(value) => value,
+        Poll::Pending => panic!("the fake node answers at once"),
+    }
+}
+
+fn at(text: &str) -> SocketAddr {
+    text.parse().expect("an address")
+}
+
+fn golden() -> Rc<FakeNode> {
+    Rc::new(fake::golden())
+}
+
+fn empty() -> Rc<FakeNode> {
+    Rc::new(fake::empty())
+}

@@ -1,0 +1,131 @@
+//! The TLS configuration of a node's ports, with certificate reloading and expiry warnings.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+use rollcall_io::tls::{AlpnProtocol, LinkTls, PortTls, TlsCredentials, TlsFileError};
+
+use crate::config::{TlsConfig, TlsMode};
+
+/// How often the files are checked for changes. SIGHUP reloads them at once.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// A certificate that expires within this many days is reported as a problem.
+const RENEW_BEFORE_DAYS: u64 = 14;
+/// The seconds in a day.
+const DAY: u64 = 24 * 60 * 60;
+
+/// The node's credentials and the TLS mode of each port.
+#[derive(Clone, Debug)]
+pub struct NodeTls {
+    credentials: Option<Arc<TlsCredentials>>,
+    config: TlsConfig,
+}
+
+impl NodeTls {
+    /// Reads the files that the configuration names.
+    pub fn read(config: &TlsConfig) -> Result<Self, TlsFileError> {
+        let credentials = config.files().map(TlsCredentials::read).transpose()?;
+        Ok(Self {
+            credentials,
+            config: config.clone(),
+        })
+    }
+
+    /// TLS for Bolt clients.
+    pub fn bolt(&self) -> Option<PortTls> {
+        self.port(AlpnProtocol::Bolt, self.config.bolt)
+    }
+
+    /// TLS for discovery, the admin API and metrics.
+    pub fn http(&self) -> Option<PortTls> {
+        self.port(AlpnProtocol::Http, self.config.http)
+    }
+
+    /// TLS for Nacos gRPC clients.
+    pub fn nacos_grpc(&self) -> Option<PortTls> {
+        self.port(AlpnProtocol::Grpc, self.config.nacos)
+    }
+
+    /// TLS for Nacos HTTP clients.
+    pub fn nacos_http(&self) -> Option<PortTls> {
+        self.port(AlpnProtocol::Http, self.config.nacos)
+    }
+
+    /// TLS for peer links.
+    pub fn links(&self) -> Option<LinkTls> {
+        let credentials = Arc::clone(self.credentials.as_ref()?);
+        (self.config.links != TlsMode::Off).then_some(LinkTls {
+            credentials,
+            is_required: self.config.links == TlsMode::Require,
+        })
+    }
+
+    fn port(&self, protocol: AlpnProtocol, demand: TlsMode) -> Option<PortTls> {
+        let credentials = Arc::clone(self.credentials.as_ref()?);
+        (demand != TlsMode::Off).then_some(PortTls {
+            credentials,
+            protocol,
+            is_required: demand == TlsMode::Require,
+        })
+    }
+
+    /// The certificate's expiry in milliseconds since the Unix epoch, if there is a certificate.
+    pub fn expires_at_ms(&self) -> Option<u64> {
+        let credentials = self.credentials.as_ref()?;
+        Some(credentials.expires_ms())
+    }
+
+    /// A warning if the certificate has expired or expires soon.
+    pub fn expiry_warning(&self) -> Option<String> {
+        let left_ms = self.expires_at_ms()?.saturating_sub(Clock::now().wall_ms);
+        let days = Duration::from_millis(left_ms).as_secs() / DAY;
+        let when = match left_ms {
+            0 => "has expired, so clients reject it".to_owned(),
+            _ if days < RENEW_BEFORE_DAYS => format!("expires in {days} days"),
+            _ => return None,
+        };
+        Some(format!(
+            "the TLS certificate of this node {when}: replace the file named by [tls] certificate"
+        ))
+    }
+
+    /// Reloads the files. Existing connections are not affected.
+    pub fn reload(&self) {
+        let Some(credentials) = &self.credentials else {
+            return;
+        };
+        match credentials.reload() {
+            Ok(()) => tracing::info!(target: "rollcall::tls", "TLS files reloaded"),
+            Err(error) => {
+                tracing::error!(target: "rollcall::tls", %error, "cannot reload the TLS files; keeping the previous certificate until they are fixed");
+            }
+        }
+    }
+
+    /// Reloads the files when they change, and logs expiry warnings. Runs until the node stops.
+    pub async fn watch(self: Rc<Self>) {
+        let Some(credentials) = &self.credentials else {
+            return;
+        };
+        let mut last_written = credentials.modified_at();
+        let mut logged = None;
+        loop {
+            rt::sleep(POLL_INTERVAL).await;
+            let written = credentials.modified_at();
+            if written != last_written {
+                last_written = written;
+                self.reload();
+            }
+            let warning = self.expiry_warning();
+            if warning != logged
+                && let Some(warning) = &warning
+            {
+                tracing::warn!(target: "rollcall::tls", "{warning}");
+            }
+            logged = warning;
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Opens the redb files of a node. A file is created atomically, records its format version, and is
+//! checked when it is opened.
+//!
+//! redb syncs every change, survives any crash and detects damage itself. Every call blocks.
+
+use std::fmt;
+use std::fs::{self, File, OpenOptions};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransaction};
+use rollcall_io::file::check_regular_file;
+use serde::de::DeserializeOwned;
+
+/// The table for the file's metadata and other single values.
+pub(crate) const METADATA: TableDefinition<&str, &[u8]> = TableDefinition::new("about");
+/// The key of the format version.
+pub(crate) const FORMAT_KEY: &str = "format";
+/// How long a start waits for the file lock. The kernel releases a killed process's locks one by
+/// one.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
+/// How often the lock is retried.
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Describes one kind of database file.
+#[derive(Debug)]
+pub(crate) struct DatabaseSpec {
+    /// The file name in the data directory.
+    pub(crate) file: &'static str,
+    /// The format version that this build writes, which earlier releases read too.
+    pub(crate) format: u32,
+    /// The version that it writes instead once a cluster has configuration entries.
+    pub(crate) format_with_configs: u32,
+    /// The oldest format version that this build reads.
+    pub(crate) oldest_format: u32,
+    /// The size of the page cache.
+    pub(crate) cache_bytes: usize,
+    /// Text for operators: what the file holds, and what to do if it is damaged.
+    pub(crate) remedy: &'static str,
+}
+
+/// An open database file.
+pub(crate) struct OpenedDatabase {
+    pub(crate) path: PathBuf,
+    pub(crate) database: Database,
+    /// The file was just created.
+    pub(crate) is_new: bool,
+    /// The file's format version.
+    pub(crate) format: u32,
+}
+
+/// Why a database file cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// A file system error, or another process holds the file.
+    #[error("{0}: {1}; make sure that this user can read and write the file")]
+    File(PathBuf, redb::Error),
+    /// The file is foreign, incomplete or corrupted.
+    #[error("{path}: damaged: {what}; {remedy}")]
+    Damaged {
+        /// The database file.
+        path: PathBuf,
+        /// What is wrong.
+        what: String,
+        /// What to do.
+        remedy: &'static str,
+    },
+    /// The file has a format version that this build does not read.
+    #[error(
+        "{path}: file format {found} is not supported (this version uses format {known}); start the version that wrote it"
+    )]
+    Format {
+        /// The database file.
+        path: PathBuf,
+        /// The file's format version.
+        found: u32,
+        /// The latest format version that this build writes.
+        known: u32,
+    },
+}
+
+impl DatabaseSpec {
+    /// Opens the file in `directory`. A missing file is created, and `prepare` adds its tables and
+    /// initial content.
+    pub(crate) fn open(
+        &self,
+        directory: &Path,
+        prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
+    ) -> Result<OpenedDatabase, OpenError> {
+        let path = directory.join(self.file);
+        let unusable = |error| OpenError::File(path.clone(), error);
+        check_regular_file(&path).map_err(|error| unusable(error.into()))?;
+        let is_new = !path.exists();
+        if is_new {
+            self.create(&path, prepare).map_err(unusable)?;
+        }
+        let database = retry_while_locked(|| self.reopen(&path))
+            .map_err(|error| self.classify_error(&path, error))?;
+        let format = self.format_of(&path, &database)?;
+        Ok(OpenedDatabase {
+            path,
+            database,
+            is_new,
+            format,
+        })
+    }
+
+    /// Opens an existing file without checking its format.
+    pub(crate) fn reopen(&self, path: &Path) -> Result<Database, redb::Error> {
+        Ok(self.builder().open(path)?)
+    }
+
+    fn builder(&self) -> Builder {
+        let mut builder = Database::builder();
+        builder.set_cache_size(self.cache_bytes);
+        // Without this check, damage may cause a panic instead of an error.
+        builder.set_check_integrity_on_open(true);
+        builder
+    }
+
+    /// The error for a damaged file.
+    pub(crate) fn damaged(&self, path: &Path, what: impl fmt::Display) -> OpenError {
+        OpenError::Damaged {
+            path: path.to_owned(),
+            what: what.to_string(),
+            remedy: self.remedy,
+        }
+    }
+
+    /// Classifies a redb error as a file system problem or as damage.
+    pub(crate) fn classify_error(&self, path: &Path, error: redb::Error) -> OpenError {
+        match error {
+            redb::Error::DatabaseAlreadyOpen => OpenError::File(path.to_owned(), error),
+            redb::Error::Io(ref io_error) if io_error.raw_os_error().is_some() => {
+                OpenError::File(path.to_owned(), error)
+            }
+            damage => self.damaged(path, damage),
+        }
+    }
+
+    /// Creates the file under a temporary name first. An incomplete file then never has the final
+    /// name, and an empty file is damage.
+    fn create(
+        &self,
+        path: &Path,
+        prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
+    ) -> Result<(), redb::Error> {
+        let next = path.with_extension("next");
+        if next.exists() {
+            fs::remove_file(&next)?;
+        }
+        let mut options = OpenOptions::new();
+        options.write(true).create_new(true);
+        options.mode(0o600).open(&next)?;
+        let database = Database::create(&next)?;
+        self.initialize(&database, prepare)?;
+        drop(database);
+        fs::rename(&next, path)?;
+        let directory = path.parent().unwrap_or(Path::new("."));
+        Ok(File::open(directory)?.sync_all()?)
+    }
+
+    fn initialize(
+        &self,
+        database: &Database,
+        prepare: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>,
+    ) -> Result<(), redb::Error> {
+        let write = begin_write(database)?;
+        set_format(&write, self.format)?;
+        prepare(&write)?;
+        Ok(write.commit()?)
+    }
+
+    fn format_of(&self, path: &Path, database: &Database) -> Result<u32, OpenError> {
+        let format = read_metadata(database, FORMAT_KEY)
+            .map_err(|error| self.classify_error(path, error))?;
+        let format = format.and_then(|bytes| bytes.try_into().ok());
+        match format.map(u32::from_le_bytes) {
+            Some(format) if (self.oldest_format..=self.format_with_configs).contains(&format) => {
+                Ok(format)
+            }
+            Some(found) => Err(OpenError::Format {
+                path: path.to_owned(),
+                found,
+                known: self.format_with_configs,
+            }),
+            None => Err(self.damaged(path, "the format number is missing")),
+        }
+    }
+}
+
+/// Begins a write transaction with two-phase commit, which syncs the data before it marks the
+/// commit as the latest. With one phase, redb would take a later damaged commit for an unfinished
+/// one and silently drop an acknowledged change.
+pub(crate) fn begin_write(database: &Database) -> Result<WriteTransaction, redb::Error> {
+    let mut write = database.begin_write()?;
+    write.set_two_phase_commit(true);
+    Ok(write)
+}
+
+/// Records the file's format version.
+pub(crate) fn set_format(write: &WriteTransaction, format: u32) -> Result<(), redb::Error> {
+    let mut metadata = write.open_table(METADATA)?;
+    metadata.insert(FORMAT_KEY, &format.to_le_bytes()[..])?;
+    Ok(())
+}
+
+/// Reads a value of the [`METADATA`] table.
+pub(crate) fn read_metadata(
+    database: &Database,
+    key: &str,
+) -> Result<Option<Vec<u8>>, redb::Error> {
+    let metadata = database.begin_read()?.open_table(METADATA)?;
+    Ok(metadata.get(key)?.map(|bytes| bytes.value().to_vec()))
+}
+
+/// Serializes a value with bincode.
+pub fn encode<T: serde::Serialize>(value: &T) -> Vec<u8> {
+    bincode::serialize(value).expect("strings, numbers and lists always serialize")
+}
+
+/// Deserializes a value with bincode.
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    bincode::deserialize(bytes).ok()
+}
+
+/// Retries while another process holds the file.
+fn retry_while_locked(
+    attempt: impl Fn() -> Result<Database, redb::Error>,
+) -> Result<Database, redb::Error> {
+    let started = Instant::now();
+    loop {
+        match attempt() {
+            Err(redb::Error::DatabaseAlreadyOpen) if started.elapsed() < LOCK_TIMEOUT => {
+                thread::sleep(LOCK_RETRY_INTERVAL);
+            }
+            ended => return ended,
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,337 @@
+//! Stores the admin settings on disk. A standalone node acknowledges a change only after it is
+//! stored.
+//!
+//! One file holds a state and a log of the commands after it. When the log outgrows the state, the
+//! resulting state replaces both. Configuration entries are in neither, but in their own table.
+
+mod configs;
+
+use std::path::{Path, PathBuf};
+
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use rollcall_core::meta::cluster::ClusterId;
+use rollcall_core::meta::config::ConfigStore;
+use rollcall_core::meta::{MetaCommand, MetaState};
+
+use crate::database::{
+    DatabaseSpec, METADATA, OpenError, OpenedDatabase, begin_write, decode, encode, read_metadata,
+    set_format,
+};
+
+/// The name and format of the file.
+const SPEC: DatabaseSpec = DatabaseSpec {
+    file: "operators.redb",
+    // Increase this whenever `MetaCommand` or `MetaState` changes.
+    format: 2,
+    // The same layout. An earlier release must not run on the data of a cluster that it cannot join.
+    format_with_configs: 3,
+    // Format 1 has a subset of the commands, and its state lacks the last field, the disabled
+    // applications.
+    oldest_format: FORMAT_1,
+    // The file is read once, and writes are small.
+    cache_bytes: 1 << 20,
+    remedy: "the file holds the admin settings (config entries, persistent data, switches, blacklist, disabled clients); restore it from a backup, or move it \
+             away to start without them",
+};
+const FORMAT_1: u32 = 1;
+const COMMANDS: TableDefinition<u64, &[u8]> = TableDefinition::new("commands");
+/// The key of the state in the metadata table.
+const STATE_KEY: &str = "state";
+/// The key of the id of the cluster that the state belongs to. A standalone node has none.
+const CLUSTER_KEY: &str = "cluster";
+/// The extension of the backup that is made before a cluster's state replaces any other state.
+const BACKUP_EXTENSION: &str = "alone.redb";
+/// A log below this size is not compacted, however small the state is.
+const LOG_BYTES_MIN: usize = 1 << 20;
+/// A log with more commands is compacted, however large the state is, so that it replays quickly.
+const LOG_COMMANDS_MAX: u64 = 4_096;
+
+/// The open settings file. Every call blocks.
+#[derive(Debug)]
+pub struct SettingsStore {
+    path: PathBuf,
+    /// `None` after a failure, until the next write reopens the file.
+    database: Option<Database>,
+    next: u64,
+    log_bytes: usize,
+    state_bytes: usize,
+    /// The entries in the file.
+    configs: ConfigStore,
+    /// The file was just created.
+    is_new: bool,
+    /// The cluster that the state belongs to; `None` for a standalone node.
+    cluster: Option<ClusterId>,
+    /// The file had any settings when it was opened.
+    had_settings: bool,
+}
+
+/// A change that could not be saved. The previous settings stay in effect.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct SettingsWriteError(String);
+
+impl SettingsStore {
+    /// Opens or creates the file in `directory` and returns its state.
+    pub fn open(directory: &Path) -> Result<(Self, MetaState), OpenError> {
+        let opened = SPEC.open(directory, |write| {
+            write.open_table(COMMANDS)?;
+            Ok(())
+        })?;
+        let OpenedDatabase {
+            path,
+            database,
+            is_new,
+            format,
+        } = opened;
+        let mut store = Self {
+            path,
+            database: None,
+            next: 0,
+            log_bytes: 0,
+            state_bytes: 0,
+            configs: ConfigStore::default(),
+            is_new,
+            cluster: None,
+            had_settings: false,
+        };
+        let state = store.load(&database, format)?;
+        store.had_settings = state != MetaState::default();
+        store.database = if format >= SPEC.format {
+            Some(database)
+        } else {
+            // Startup needs no free space: if the upgrade fails, the next command retries it and
+            // reports the error.
+            store.write_state(database, &state).ok()
+        };
+        Ok((store, state))
+    }
+
+    /// Whether this start created the file.
+    pub fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    /// The cluster that the state belongs to; `None` for a standalone node.
+    pub fn cluster(&self) -> Option<ClusterId> {
+        self.cluster
+    }
+
+    /// Replaces the whole state and the cluster that it belongs to.
+    pub fn replace(
+        &mut self,
+        state: &MetaState,
+        cluster: Option<ClusterId>,
+    ) -> Result<(), SettingsWriteError> {
+        if self.had_settings && self.cluster.is_some_and(|former| Some(former) != cluster) {
+            self.back_up_former_cluster()?;
+        }
+        self.cluster = cluster;
+        let database = match self.database.take() {
+            Some(database) => Ok(database),
+            None => self.reopen(),
+        };
+        let written = database.and_then(|database| self.write_state(database, state));
+        self.finish_write(written)
+    }
+
+    /// Stores the state of a cluster. If `commands` lead to it from the stored state, only they are
+    /// written.
+    pub fn save(
+        &mut self,
+        cluster: ClusterId,
+        commands: Option<&[MetaCommand]>,
+        after: &MetaState,
+    ) -> Result<(), SettingsWriteError> {
+        match commands.filter(|_| self.cluster == Some(cluster)) {
+            Some(commands) => self.record_all(commands, after),
+            None => self.replace(after, Some(cluster)),
+        }
+    }
+
+    /// Copies the file before its content is replaced, and returns the path of the copy.
+    pub fn back_up(&self) -> std::io::Result<PathBuf> {
+        let backup = self.path.with_extension(BACKUP_EXTENSION);
+        std::fs::copy(&self.path, &backup)?;
+        Ok(backup)
+    }
+
+    /// After all meta nodes were wiped, the other nodes hold the last copies of the settings.
+    fn back_up_former_cluster(&self) -> Result<(), SettingsWriteError> {
+        let backup = self.back_up().map_err(|error| {
+            let path = self.path.display();
+            SettingsWriteError(format!(
+                "cannot copy {path}, which has the settings of another cluster: {error}"
+            ))
+        })?;
+        tracing::warn!(
+            target: "rollcall::control",
+            file = %backup.display(),
+            "this cluster's admin settings replace those of the node's former cluster; a copy of those was saved"
+        );
+        Ok(())
+    }
+
+    fn load(&mut self, database: &Database, format: u32) -> Result<MetaState, OpenError> {
+        let stored = read(database).map_err(|error| SPEC.classify_error(&self.path, error))?;
+        let damaged = |what: &str| SPEC.damaged(&self.path, what);
+        let mut state = match &stored.state {
+            Some(bytes) => decode_state(format, bytes)
+                .ok_or_else(|| damaged("the saved state cannot be decoded"))?,
+            None => MetaState::default(),
+        };
+        for (index, bytes) in &stored.commands {
+            decode::<MetaCommand>(bytes)
+                .and_then(|command| state.apply(command).ok())
+                .ok_or_else(|| damaged(&format!("command {index} cannot be decoded")))?;
+        }
+        let cluster = stored.cluster.and_then(|bytes| bytes.try_into().ok());
+        self.cluster = cluster.map(u64::from_le_bytes).map(ClusterId);
+        self.next = stored.commands.last().map_or(0, |(index, _)| index + 1);
+        self.log_bytes = stored.commands.iter().map(|(_, bytes)| bytes.len()).sum();
+        self.state_bytes = stored.state.map_or(0, |bytes| bytes.len());
+        self.configs = stored.configs.clone();
+        Ok(state.with_configs(stored.configs))
+    }
+
+    /// Opens the file after a failed write, which may or may not be in it.
+    fn reopen(&mut self) -> Result<Database, redb::Error> {
+        let database = SPEC.reopen(&self.path)?;
+        self.configs = configs::read(&database)?;
+        Ok(database)
+    }
+
+    /// The format version for a file with this state.
+    fn format_for(&self, state: &MetaState) -> u32 {
+        if self.cluster.is_some() && state.configs().is_used() {
+            SPEC.format_with_configs
+        } else {
+            SPEC.format
+        }
+    }
+
+    /// Durably writes a command. `after` is the state that results from it.
+    pub fn record(
+        &mut self,
+        command: &MetaCommand,
+        after: &MetaState,
+    ) -> Result<(), SettingsWriteError> {
+        self.record_all(std::slice::from_ref(command), after)
+    }
+
+    fn record_all(
+        &mut self,
+        commands: &[MetaCommand],
+        after: &MetaState,
+    ) -> Result<(), SettingsWriteError> {
+        let written = match self.database.take() {
+            Some(database) => self.write(database, commands, after),
+            // The failed command may or may not be in the file, so write the whole state.
+            None => self
+                .reopen()
+                .and_then(|database| self.write_state(database, after)),
+        };
+        self.finish_write(written)
+    }
+
+    fn finish_write(
+        &mut self,
+        written: Result<Database, redb::Error>,
+    ) -> Result<(), SettingsWriteError> {
+        match written {
+            Ok(database) => {
+                self.database = Some(database);
+                Ok(())
+            }
+            Err(error) => Err(SettingsWriteError(format!(
+                "the change was not applied because it cannot be saved: {}: {error}",
+                self.path.display()
+            ))),
+        }
+    }
+
+    fn write(
+        &mut self,
+        database: Database,
+        commands: &[MetaCommand],
+        after: &MetaState,
+    ) -> Result<Database, redb::Error> {
+        let logged = commands.iter().filter(|command| !command.is_config());
+        let encoded: Vec<_> = logged.map(encode).collect();
+        let log_bytes = self.log_bytes + encoded.iter().map(Vec::len).sum::<usize>();
+        let next = self.next + encoded.len() as u64;
+        if log_bytes > self.state_bytes.max(LOG_BYTES_MIN) || next > LOG_COMMANDS_MAX {
+            return self.write_state(database, after);
+        }
+        let write = begin_write(&database)?;
+        let mut log = write.open_table(COMMANDS)?;
+        for (index, bytes) in (self.next..).zip(&encoded) {
+            log.insert(index, bytes.as_slice())?;
+        }
+        drop(log);
+        if encoded.len() < commands.len() {
+            set_format(&write, self.format_for(after))?;
+            configs::write(&write, &self.configs, after.configs())?;
+        }
+        write.commit()?;
+        self.configs = after.configs().clone();
+        (self.next, self.log_bytes) = (next, log_bytes);
+        Ok(database)
+    }
+
+    fn write_state(
+        &mut self,
+        database: Database,
+        state: &MetaState,
+    ) -> Result<Database, redb::Error> {
+        let bytes = encode(state);
+        let write = begin_write(&database)?;
+        set_format(&write, self.format_for(state))?;
+        configs::write(&write, &self.configs, state.configs())?;
+        let mut metadata = write.open_table(METADATA)?;
+        metadata.insert(STATE_KEY, &*bytes)?;
+        match self.cluster {
+            Some(ClusterId(id)) => metadata.insert(CLUSTER_KEY, &id.to_le_bytes()[..])?,
+            None => metadata.remove(CLUSTER_KEY)?,
+        };
+        drop(metadata);
+        write.delete_table(COMMANDS)?;
+        write.open_table(COMMANDS)?;
+        write.commit()?;
+        self.configs = state.configs().clone();
+        (self.next, self.log_bytes, self.state_bytes) = (0, 0, bytes.len());
+        Ok(database)
+    }
+}
+
+/// The content of the file. Only the configuration entries are decoded.
+struct StoredSettings {
+    state: Option<Vec<u8>>,
+    cluster: Option<Vec<u8>>,
+    commands: Vec<(u64, Vec<u8>)>,
+    configs: ConfigStore,
+}
+
+fn read(database: &Database) -> Result<StoredSettings, redb::Error> {
+    let mut commands = Vec::new();
+    for command in database.begin_read()?.open_table(COMMANDS)?.iter()? {
+        let (index, bytes) = command?;
+        commands.push((index.value(), bytes.value().to_vec()));
+    }
+    Ok(StoredSettings {
+        state: read_metadata(database, STATE_KEY)?,
+        cluster: read_metadata(database, CLUSTER_KEY)?,
+        commands,
+        configs: configs::read(database)?,
+    })
+}
+
+fn decode_state(format: u32, bytes: &[u8]) -> Option<MetaState> {
+    if format == FORMAT_1 {
+        // Append the empty map that format 2 added.
+        return decode(&[bytes, &0_u64.to_le_bytes()].concat());
+    }
+    decode(bytes)
+}
+
+#[cfg(test)]
+mod tests;

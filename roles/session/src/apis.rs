@@ -1,0 +1,233 @@
+//! The gateway of one core, together with the Nacos and `/v1` front ends on top of it.
+//!
+//! The worker calls this type for everything that involves more than one of them: startup,
+//! shutdown, timers and the session's output.
+
+use std::cell::{Cell, RefCell};
+use std::net::{IpAddr, TcpListener};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_core::engine::ClientEffect;
+use rollcall_core::gateway::leases::LeaseEvent;
+use rollcall_core::gateway::probes::ProbeNetworks;
+use rollcall_core::limits;
+use rollcall_core::machine::{Instant, Now};
+use rollcall_core::model::names::{ConnectId, CoreId, Name};
+use rollcall_core::protocol::nacos::{ContextPath, Visibility, response};
+use rollcall_core::session::Session;
+use rollcall_core::support::tables::Seed;
+use rollcall_io::executor::{WakeHandle, rt};
+use rollcall_io::http::HttpServer;
+use rollcall_io::net::{Admission, NetOptions, SocketEndedBy, TransportKind};
+
+use super::gateway::{Gateway, GatewayOptions, StoredInstances};
+use super::http::HttpApi;
+use super::http_port::HttpPort;
+use super::nacos::Nacos;
+
+pub use super::http_port::HttpSources;
+
+/// The configuration of the gateway and its front ends.
+#[derive(Clone, Debug)]
+pub struct ApiOptions {
+    /// The zone of publishers whose protocol has no zones.
+    pub zone: Name,
+    /// Which publishers are visible across protocols.
+    pub visibility: Visibility,
+    /// The client addresses whose Nacos requests are logged.
+    pub traced_clients: Arc<[IpAddr]>,
+    /// The path under which the Nacos HTTP API is served.
+    pub context_path: ContextPath,
+    /// Whether Nacos registrations are checked as Nacos checks them.
+    pub check_names: Option<bool>,
+    /// The networks to which health probes are restricted.
+    pub probe_networks: ProbeNetworks,
+    /// The admin port. Admin requests that arrive on the clients' HTTP port are redirected to it.
+    pub admin_port: u16,
+    /// Whether a Nacos path belongs to the admin API.
+    pub is_admin_path: fn(&str) -> bool,
+    /// The access policy, shared with the admin ports.
+    pub access: AccessPolicy,
+}
+
+/// The listeners of one core for Nacos and `/v1` clients.
+#[derive(Debug, Default)]
+pub struct ApiListeners {
+    /// Empty if the Nacos gRPC port is off.
+    pub grpc: Vec<TcpListener>,
+    /// `None` if the node serves no clients.
+    pub http: Option<HttpSources>,
+}
+
+/// The gateway, the Nacos front end and the `/v1` API of one core.
+pub struct ClientApis {
+    /// The virtual connections of all front ends except Bolt.
+    pub gateway: Rc<Gateway>,
+    /// The Nacos front end.
+    pub nacos: Rc<Nacos>,
+    /// Only the first core publishes and probes persistent instances.
+    pub stored: Option<Rc<StoredInstances>>,
+    http: Rc<HttpApi>,
+    /// Serves both HTTP APIs.
+    http_server: RefCell<Option<HttpServer>>,
+    admin_port: u16,
+    is_admin_path: fn(&str) -> bool,
+    context_path: ContextPath,
+    swept_at: Cell<Instant>,
+}
+
+impl ClientApis {
+    /// Creates the front ends without listeners. They wake the worker through `wake_handle`.
+    pub fn new(
+        core: CoreId,
+        wake_handle: WakeHandle,
+        seed: Seed,
+        options: ApiOptions,
+        admission: Arc<Admission>,
+    ) -> Rc<Self> {
+        let gateway_options = GatewayOptions {
+            zone: options.zone,
+            visibility: options.visibility,
+            access: options.access,
+            admission,
+        };
+        let gateway = Rc::new(Gateway::new(core, wake_handle, seed, gateway_options));
+        let stored = || StoredInstances::new(Rc::clone(&gateway), options.probe_networks);
+        Rc::new(Self {
+            stored: (core == CoreId(0)).then(stored),
+            nacos: Rc::new(Nacos::new(
+                Rc::clone(&gateway),
+                options.traced_clients,
+                options.check_names,
+            )),
+            http: Rc::new(HttpApi::new(Rc::clone(&gateway))),
+            gateway,
+            http_server: RefCell::default(),
+            admin_port: options.admin_port,
+            is_admin_path: options.is_admin_path,
+            context_path: options.context_path,
+            swept_at: Cell::default(),
+        })
+    }
+
+    /// Starts accepting clients.
+    pub fn serve(
+        &self,
+        listeners: ApiListeners,
+        transport: TransportKind,
+        settings: NetOptions,
+    ) -> std::io::Result<()> {
+        let ApiListeners { grpc, http } = listeners;
+        let has_no_listeners = grpc.is_empty() && http.iter().all(|it| it.listeners.is_empty());
+        if let Some(sources) = http {
+            let port = HttpPort {
+                gateway: Rc::clone(&self.gateway),
+                nacos: Rc::clone(&self.nacos),
+                http: Rc::clone(&self.http),
+                admin_port: self.admin_port,
+                is_admin_path: self.is_admin_path,
+                context_path: self.context_path.clone(),
+            };
+            self.http_server.replace(Some(port.start(sources)?));
+        }
+        if has_no_listeners {
+            return Ok(());
+        }
+        self.nacos.serve_grpc(grpc, transport, settings)
+    }
+
+    /// Closes the listeners, at the start of a drain.
+    pub fn stop_accepting(&self) {
+        self.nacos.stop_accepting();
+        if let Some(stored) = &self.stored {
+            stored.stop();
+        }
+        self.gateway.on_lease_event(LeaseEvent::Stopping);
+        if let Some(server) = self.http_server.take() {
+            rt::spawn(async {
+                // Clients whose requests are cut off retry on another node.
+                let _ = server.stop(limits::NACOS_LIST_TIMEOUT).await;
+            });
+        }
+    }
+
+    /// Asks the clients that hold no connection to move to another node.
+    pub fn ask_to_move(&self, now: Instant) {
+        self.gateway.ask_to_move(now);
+        self.gateway.end_config_polls();
+    }
+
+    /// Whether closing a connection makes its client reconnect. Closing the virtual connection of a
+    /// lease, a persistent instance or the DNS cache would only lose its registrations.
+    pub fn can_move(&self, id: ConnectId) -> bool {
+        !id.is_gateway()
+            || self
+                .gateway
+                .find(id)
+                .is_some_and(|it| it.notices_close.get())
+    }
+
+    /// Whether nothing is queued for the worker.
+    pub fn is_idle(&self) -> bool {
+        self.gateway.is_idle() && !self.nacos.has_poll_messages()
+    }
+
+    /// Returns whether the core may sleep. If it may, any further client input wakes it.
+    pub fn prepare_sleep(&self, now: Now, deadline: Option<Instant>) -> bool {
+        self.is_idle() && self.nacos.prepare_sleep(now, deadline)
+    }
+
+    /// Applies an effect of the session to a gateway connection.
+    pub fn apply_effect(&self, effect: ClientEffect, session: &mut Session) {
+        let Some(connection) = self.gateway.find(effect.connect_id()) else {
+            return;
+        };
+        match effect {
+            ClientEffect::Response {
+                reply_to, response, ..
+            } => connection.on_response(reply_to.request_id, response),
+            ClientEffect::Push { request_id, .. } => {
+                if let Some(push) = self.gateway.take_push(&connection, request_id, session) {
+                    self.nacos.push(&connection, request_id, push, session);
+                }
+            }
+            ClientEffect::Resume(_) => self.gateway.schedule(connection),
+            ClientEffect::Close(_) => connection.outbox.close(SocketEndedBy::Operator),
+        }
+    }
+
+    /// Handles the leases that are due, and runs the periodic sweep if it is due: polls and
+    /// liveness probes.
+    pub fn sweep(&self, now: Instant) {
+        self.gateway.handle_lease_timeouts(now);
+        if self.gateway.connections() == 0
+            || now.since(self.swept_at.get()) < limits::NACOS_IDLE_CHECK_INTERVAL
+        {
+            return;
+        }
+        self.swept_at.set(now);
+        self.nacos.sweep(now);
+        // Last, because the sweeps above mark the connections of connectionless clients as active.
+        self.gateway.check_liveness(now, response::liveness_probe);
+    }
+
+    /// When the next sweep or lease is due.
+    pub fn next_timeout(&self) -> Option<Instant> {
+        let has_connections = self.gateway.connections() > 0;
+        let sweep =
+            has_connections.then(|| self.swept_at.get() + limits::NACOS_IDLE_CHECK_INTERVAL);
+        sweep
+            .into_iter()
+            .chain(self.gateway.next_lease_timeout())
+            .min()
+    }
+
+    /// Restarts all idle timers after a stall of this core.
+    pub fn on_stall(&self, now: Now) {
+        self.nacos.on_stall(now);
+        self.gateway.on_stall(now.monotonic);
+        self.gateway.on_lease_event(LeaseEvent::Stalled);
+    }
+}

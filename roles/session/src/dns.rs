@@ -1,0 +1,321 @@
+//! The DNS front end. It connects the [`DnsServer`] of a core to its sockets and to the gateway.
+//!
+//! DNS has no credentials, so every client is an anonymous caller.
+
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_channel::oneshot;
+use rollcall_base::config::Config;
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::dns::{self, DnsAccess, DnsClient, DnsServer, SubscriptionChange};
+use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::{DataInfoId, RegisterId};
+use rollcall_core::stats::Stats;
+use rollcall_core::support::tables::Seed;
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::{WakeHandle, rt};
+use rollcall_io::udp_server::{
+    RequestSource, TcpEndpoints, TcpFallback, TcpRequestHandler, UdpServer, UdpServerSockets,
+};
+
+use crate::gateway::{Gateway, ListSink, ListUpdate, ListWatcher};
+
+/// After a search the task pauses this many times as long, so made-up names use about a tenth of
+/// the time.
+const PAUSE_FACTOR: u32 = 9;
+/// The pause after a search that not every node answered.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause. A search that waited for a stalled node must not block the next ones.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// The configuration of the DNS front end.
+#[derive(Clone, Debug)]
+pub struct DnsOptions(dns::DnsOptions);
+
+impl DnsOptions {
+    /// The options that `config` describes.
+    pub fn from_config(config: &Config) -> Self {
+        Self(dns::DnsOptions {
+            domain: config.dns.domain.0.clone(),
+            ttl_s: config.dns.ttl_s,
+            zones: config.dns.zones.0.clone(),
+            own_zone_only: config.dns.own_zone_only,
+            answers_per_second: config.dns.answers_per_address_max,
+        })
+    }
+}
+
+/// Where to send the response to a question that had to wait.
+enum ReplyTo {
+    Datagram(Box<RequestSource>),
+    Stream(oneshot::Sender<Vec<u8>>),
+}
+
+/// The DNS front end of one core.
+pub struct Dns {
+    this: Weak<Self>,
+    gateway: Rc<Gateway>,
+    /// Stands for all DNS clients. Its address is that of the listener.
+    caller: Caller,
+    server: RefCell<DnsServer<ReplyTo>>,
+    /// `None` once the front end has stopped.
+    udp: RefCell<Option<UdpServer>>,
+    tcp: RefCell<Option<TcpFallback>>,
+    /// Holds the subscriptions. Created for the first one.
+    watcher: RefCell<Option<ListWatcher>>,
+    /// The version of the access keys that the server knows of.
+    keys_version: Cell<u64>,
+    /// The search task is running.
+    is_searching: Cell<bool>,
+}
+
+impl Dns {
+    /// Starts serving on these sockets. Returns `None` if there are none.
+    pub fn start(
+        gateway: &Rc<Gateway>,
+        sockets: UdpServerSockets,
+        seed: Seed,
+        options: DnsOptions,
+        wake_handle: &WakeHandle,
+    ) -> std::io::Result<Option<Rc<Self>>> {
+        let UdpServerSockets { datagrams, streams } = sockets;
+        let Some(socket) = datagrams.first() else {
+            return Ok(None);
+        };
+        let caller = Caller::anonymous(socket.local_addr()?, Protocol::Dns);
+        let udp = UdpServer::new(datagrams, wake_handle)?;
+        let dns = Rc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
+            gateway: Rc::clone(gateway),
+            caller,
+            server: RefCell::new(DnsServer::new(seed, options.0)),
+            udp: RefCell::new(Some(udp)),
+            tcp: RefCell::default(),
+            watcher: RefCell::default(),
+            keys_version: Cell::new(gateway.keys_version()),
+            is_searching: Cell::default(),
+        });
+        let admission = Arc::clone(&gateway.admission);
+        dns.tcp
+            .replace(Some(TcpFallback::start(streams, admission, &dns)?));
+        Ok(Some(dns))
+    }
+
+    /// Answers a bounded batch of UDP questions, so that registrations and pushes also get their
+    /// turn. Returns false if there were none.
+    pub fn serve(&self, now: Instant) -> bool {
+        let access = |service: &DataInfoId| self.authorize(service).map(drop);
+        let answer = |source: &RequestSource, bytes: &[u8], out: &mut Vec<u8>| {
+            let Some(peer) = source.peer() else { return };
+            let client = DnsClient {
+                peer,
+                server: source.destination().unwrap_or(self.caller.peer.ip()),
+                is_tcp: false,
+            };
+            let reply_to = || ReplyTo::Datagram(Box::new(source.clone()));
+            let mut server = self.server.borrow_mut();
+            server.on_query(now, &access, (client, bytes), reply_to, out);
+        };
+        let count = self
+            .udp
+            .borrow_mut()
+            .as_mut()
+            .map_or(0, |udp| udp.serve(answer));
+        if count > 0 {
+            self.perform_output();
+        }
+        count > 0
+    }
+
+    /// Follows a change of the access keys, and runs the server's timeout if it is due.
+    pub fn sweep(&self, now: Instant) {
+        let version = self.gateway.keys_version();
+        if self.keys_version.replace(version) != version {
+            self.server.borrow_mut().on_access_changed();
+        }
+        if self.next_timeout().is_some_and(|at| at <= now) {
+            self.with_server(|server, _| server.on_timeout(now));
+        }
+    }
+
+    /// When the server next has work that no request triggers.
+    pub fn next_timeout(&self) -> Option<Instant> {
+        self.server.borrow().next_timeout()
+    }
+
+    /// Returns whether the core may sleep. If it may, the next question wakes it.
+    pub fn prepare_sleep(&self) -> bool {
+        let mut udp = self.udp.borrow_mut();
+        udp.as_mut().is_none_or(UdpServer::prepare_sleep)
+    }
+
+    /// Closes the sockets, so that resolvers fail over to another node at once.
+    pub fn stop(&self) {
+        self.udp.take();
+        self.tcp.take();
+        self.watcher.take();
+    }
+
+    /// Adds the DNS counters to `stats`.
+    pub fn add_stats(&self, stats: &mut Stats) {
+        let server = self.server.borrow();
+        let counts = server.counts();
+        stats.dns_answered += counts.answered;
+        stats.dns_truncated += counts.truncated;
+        stats.dns_malformed += counts.malformed;
+        stats.dns_unanswered += counts.unanswered;
+        stats.dns_names += server.cached_names() as u64;
+    }
+
+    fn authorize(&self, service: &DataInfoId) -> Result<Grant, Refusal> {
+        self.gateway
+            .authorize(&self.caller, Permission::Subscribe, service)
+    }
+
+    /// Calls the server, and performs its output.
+    fn with_server(&self, call: impl FnOnce(&mut DnsServer<ReplyTo>, DnsAccess<'_>)) {
+        let access = |service: &DataInfoId| self.authorize(service).map(drop);
+        call(&mut self.server.borrow_mut(), &access);
+        self.perform_output();
+    }
+
+    fn perform_output(&self) {
+        let output = self.server.borrow_mut().take_output();
+        for (peer, refusal) in &output.refusals {
+            self.on_refused(*peer, refusal);
+        }
+        for (reply_to, response) in output.responses {
+            match (reply_to, &*self.udp.borrow()) {
+                (ReplyTo::Datagram(source), Some(udp)) => udp.respond(&source, &response),
+                (ReplyTo::Datagram(_), None) => {}
+                // The client may have disconnected.
+                (ReplyTo::Stream(client), _) => drop(client.send(response)),
+            }
+        }
+        for SubscriptionChange {
+            service,
+            id,
+            is_subscribed,
+        } in output.subscriptions
+        {
+            if is_subscribed {
+                if let Err(refusal) = self.subscribe(&service, &id) {
+                    tracing::debug!(target: "rollcall::dns", reason = %refusal, name = ?service.data_id(), "cannot subscribe to the service of a DNS name");
+                    self.with_server(|server, _| server.on_subscription_failed(&id, &refusal));
+                }
+            } else if let Some(watcher) = &*self.watcher.borrow() {
+                watcher.unsubscribe(&service, &id);
+            }
+        }
+        if self.server.borrow().has_searches() {
+            self.start_searching();
+        }
+    }
+
+    /// This front end, unless it has stopped.
+    fn running(&self) -> Option<Rc<Self>> {
+        self.this.upgrade().filter(|_| self.udp.borrow().is_some())
+    }
+
+    fn subscribe(&self, service: &DataInfoId, id: &RegisterId) -> Result<(), Refusal> {
+        let grant = self.authorize(service)?;
+        let mut watcher = self.watcher.borrow_mut();
+        let watcher = match &mut *watcher {
+            Some(watcher) => watcher,
+            none => {
+                let stopping = || Refusal::new(RefusalKind::Unavailable, "the node is stopping");
+                let sink = self.running().ok_or_else(stopping)?;
+                let watcher = ListWatcher::new(&self.gateway, self.caller.peer, sink);
+                none.insert(watcher.map_err(|reason| Refusal::new(RefusalKind::Busy, reason))?)
+            }
+        };
+        watcher.subscribe(&grant, id);
+        Ok(())
+    }
+
+    /// Starts the task that searches the cluster, unless it is running.
+    fn start_searching(&self) {
+        if let Some(dns) = self.running()
+            && !self.is_searching.replace(true)
+        {
+            rt::spawn(async move {
+                while dns.running().is_some() && dns.server.borrow().has_searches() {
+                    let pause = dns.search_batch().await;
+                    rt::sleep(pause).await;
+                }
+                dns.is_searching.set(false);
+            });
+        }
+    }
+
+    /// Searches for one batch of names, and returns the pause before the next.
+    async fn search_batch(&self) -> Duration {
+        let searches = self.server.borrow().next_searches();
+        let started_at = Clock::monotonic();
+        let found = self.gateway.search_names(searches.clone()).await;
+        let now = Clock::monotonic();
+        let pause = match found {
+            Some(_) => (now.since(started_at) * PAUSE_FACTOR).min(PAUSE_MAX),
+            None => RETRY_PAUSE,
+        };
+        self.with_server(|server, access| server.on_matches(now, access, searches, found));
+        pause
+    }
+}
+
+impl ListSink for Dns {
+    fn on_list(&self, list: ListUpdate) -> bool {
+        let now = Clock::monotonic();
+        self.with_server(|server, access| {
+            for id in &list.register_ids {
+                server.on_list(now, access, id, list.version, list.json.clone());
+            }
+        });
+        true
+    }
+
+    /// The gateway closes the watcher if a change of keys ends one of its subscriptions.
+    fn on_closed(&self) {
+        self.watcher.take();
+        let now = Clock::monotonic();
+        self.with_server(|server, access| server.on_subscriptions_closed(now, access));
+    }
+}
+
+impl TcpRequestHandler for Dns {
+    async fn answer(&self, from: TcpEndpoints, request: &[u8]) -> Option<Vec<u8>> {
+        let (sender, receiver) = oneshot::channel();
+        let (now, mut out) = (Clock::monotonic(), Vec::new());
+        self.with_server(|server, access| {
+            let reply_to = || ReplyTo::Stream(sender);
+            server.on_query(now, access, (tcp_client(from), request), reply_to, &mut out);
+        });
+        if out.is_empty() {
+            receiver.await.ok()
+        } else {
+            Some(out)
+        }
+    }
+
+    fn prefetch(&self, from: TcpEndpoints, request: &[u8]) {
+        let now = Clock::monotonic();
+        self.with_server(|server, access| server.prefetch(now, access, tcp_client(from), request));
+    }
+
+    fn on_refused(&self, peer: SocketAddr, refusal: &Refusal) {
+        self.gateway.refuse(Protocol::Dns, peer, refusal);
+    }
+}
+
+fn tcp_client(endpoints: TcpEndpoints) -> DnsClient {
+    DnsClient {
+        peer: endpoints.peer,
+        server: endpoints.local.ip(),
+        is_tcp: true,
+    }
+}

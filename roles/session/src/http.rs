@@ -1,0 +1,200 @@
+//! The `/v1` API: service discovery with plain HTTP and JSON, for clients without a registry
+//! library.
+//!
+//! It is served on the Nacos HTTP port and on the session role's admin port. Parameters come only
+//! from the query, and every route accepts `?group=` and `?instanceId=`.
+//!
+//! ```text
+//! GET    /v1/services                        list service names
+//! GET    /v1/services/NAME                   list providers; the ETag is the version
+//!          ?wait=SECONDS                     wait for a version other than If-None-Match or ?after=
+//!          Accept: text/event-stream         stream the list and its changes; resume with Last-Event-ID
+//! PUT    /v1/services/NAME/PROVIDER          register for ?ttl=SECONDS; repeat to renew
+//! DELETE /v1/services/NAME/PROVIDER          deregister
+//! GET    /v1/instances/NAME                  list instances, including disabled ones
+//! GET    /v1/history/NAME                    list the changes of instances, with their causes
+//! GET    /v1/services/NAME/ADDRESS/override  read an override; PUT changes it and DELETE lifts it
+//! ```
+
+mod changes;
+mod compression;
+mod leases;
+mod lists;
+mod overrides;
+mod query;
+mod routes;
+mod subscription;
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use hyper::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING};
+use hyper::{Method, StatusCode};
+use rollcall_base::config::redaction::redact_echo;
+use rollcall_base::http::params::Params;
+use rollcall_base::http::{history, reply};
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{Caller, Grant, Protocol};
+use rollcall_core::limits;
+use rollcall_core::protocol::nacos::NacosService;
+use rollcall_io::clock::Clock;
+use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
+use serde_json::json;
+
+use crate::gateway::{Gateway, HttpError};
+
+use lists::ListResponder;
+use query::V1Query;
+use routes::V1Route;
+
+pub(super) use routes::allowed_methods;
+
+const OPENAPI_JSON: &str = include_str!("../../openapi.json");
+
+/// A request whose head is valid and whose client is authenticated.
+pub(super) struct V1Call {
+    route: V1Route,
+    query: V1Query,
+    caller: Caller,
+}
+
+/// The `/v1` API of one core.
+pub(crate) struct HttpApi {
+    gateway: Rc<Gateway>,
+    lists: ListResponder,
+}
+
+impl HttpApi {
+    pub(super) fn new(gateway: Rc<Gateway>) -> Self {
+        Self {
+            lists: ListResponder::new(Rc::clone(&gateway)),
+            gateway,
+        }
+    }
+
+    /// Examines a head whose method the path allows. It holds all parameters and credentials, so a
+    /// client without permission sends no body.
+    pub(super) fn admit(&self, head: &RequestHead, peer: SocketAddr) -> Result<V1Call, HttpError> {
+        let route = V1Route::parse(head.uri.path())?;
+        let query = V1Query::parse(head.uri.query())?;
+        let credentials = query.credentials();
+        let caller = self
+            .gateway
+            .authenticate_http(Protocol::V1, head, peer, &credentials)?;
+        let call = V1Call {
+            route,
+            query,
+            caller,
+        };
+        // An operator needs no permission on a service to change its overrides.
+        let is_exempt = call.caller.is_operator && matches!(call.route, V1Route::Override(..));
+        if head.method == Method::PUT && !is_exempt {
+            let name = call.route.service().unwrap_or_default();
+            self.authorize(&call, Permission::Publish, name)?;
+        }
+        check_body(head)?;
+        Ok(call)
+    }
+
+    /// Handles an admitted request. A HEAD request arrives as GET.
+    pub(super) async fn handle(
+        &self,
+        call: &V1Call,
+        request: &HttpRequest,
+    ) -> Result<HttpResponse, HttpError> {
+        let (gateway, caller, query) = (&self.gateway, &call.caller, &call.query);
+        let id = |name| query.service_id(gateway, name);
+        let subscribe = |name| self.authorize(call, Permission::Subscribe, name);
+        match (&call.route, request.head.method.as_str()) {
+            (V1Route::OpenApi, _) => Ok(reply::typed(reply::JSON, OPENAPI_JSON)),
+            (V1Route::Services, _) => {
+                let group = NacosService {
+                    namespace: query.name("instanceId")?.to_owned(),
+                    group: query.name("group")?.to_owned(),
+                    name: String::new(),
+                };
+                let names = gateway.list_services(caller, &group).await?;
+                Ok(reply::json(&names))
+            }
+            (V1Route::Service(name), _) => self.lists.get(&subscribe(name)?, query, request).await,
+            (V1Route::Provider(name, provider), "PUT") => {
+                let ttl = query.ttl()?;
+                leases::put(gateway, caller, id(name)?, provider, &request.body, ttl).await
+            }
+            (V1Route::Provider(name, provider), _) => {
+                leases::end(gateway, caller, id(name)?, provider).await
+            }
+            (V1Route::Instances(name), _) => overrides::instances(gateway, &subscribe(name)?).await,
+            (V1Route::History(name), _) => {
+                let grant = subscribe(name)?;
+                let params = Params::from_query(request.head.uri.query());
+                let filter = history::parse_filter(&params, Clock::now().wall_ms);
+                let filter = filter.map_err(|why| bad_request(why.to_string()))?;
+                let json = gateway.history_of(&grant, filter).await?;
+                Ok(reply::typed(reply::JSON, json))
+            }
+            (V1Route::Override(name, address), "GET") => {
+                overrides::read(gateway, &subscribe(name)?, address).await
+            }
+            (V1Route::Override(name, address), method) => {
+                let change = overrides::requested_change(method, &request.body)?;
+                gateway
+                    .change_override(caller, &id(name)?, address.clone(), change)
+                    .await?;
+                Ok(success())
+            }
+        }
+    }
+
+    fn authorize(
+        &self,
+        call: &V1Call,
+        permission: Permission,
+        name: &str,
+    ) -> Result<Grant, HttpError> {
+        let service = call.query.service_id(&self.gateway, name)?;
+        Ok(self.gateway.authorize(&call.caller, permission, &service)?)
+    }
+}
+
+/// Refuses a body that cannot be used. Only PUT has one, and a long poll must not hold a long one.
+fn check_body(head: &RequestHead) -> Result<(), HttpError> {
+    let headers = &head.headers;
+    let length = headers.get(CONTENT_LENGTH).and_then(|it| it.to_str().ok());
+    let length: usize = length.and_then(|it| it.parse().ok()).unwrap_or_default();
+    let is_chunked = headers.contains_key(TRANSFER_ENCODING);
+    let is_coded = |coding: &HeaderValue| !coding.as_bytes().eq_ignore_ascii_case(b"identity");
+    if head.method == Method::PUT && headers.get_all(CONTENT_ENCODING).iter().any(is_coded) {
+        let reason = "a compressed request body is not supported".to_owned();
+        return Err(HttpError(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
+    }
+    if head.method.is_safe() && (is_chunked || length > limits::HTTP_SHORT_BODY_BYTES) {
+        let reason = format!("a {} request takes no body", head.method);
+        return Err(HttpError(StatusCode::PAYLOAD_TOO_LARGE, reason));
+    }
+    Ok(())
+}
+
+/// Renders an error of this API.
+pub(super) fn error_response(HttpError(status, reason): HttpError) -> HttpResponse {
+    reply::json_with(
+        status,
+        &json!({"success": false, "message": redact_echo(&reason)}),
+    )
+}
+
+fn success() -> HttpResponse {
+    reply::json(&json!({"success": true}))
+}
+
+fn bad_request(reason: impl Into<String>) -> HttpError {
+    HttpError(StatusCode::BAD_REQUEST, reason.into())
+}
+
+fn not_found(reason: &str) -> HttpError {
+    HttpError(StatusCode::NOT_FOUND, reason.to_owned())
+}
+
+fn unavailable(reason: impl ToString) -> HttpError {
+    HttpError(StatusCode::SERVICE_UNAVAILABLE, reason.to_string())
+}

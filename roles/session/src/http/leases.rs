@@ -1,0 +1,49 @@
+//! Maps the registration of a `/v1` provider onto a lease of the gateway.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use rollcall_base::http::reply;
+use rollcall_core::gateway::Caller;
+use rollcall_core::gateway::leases::{LeaseReply, LeaseRequest};
+use rollcall_core::model::names::DataInfoId;
+use rollcall_io::http::HttpResponse;
+use serde_json::json;
+
+use super::{bad_request, not_found, success};
+use crate::gateway::{Gateway, HttpError};
+
+/// Registers a provider, or renews its lease. Its value is the body, or else its name.
+pub(super) async fn put(
+    gateway: &Rc<Gateway>,
+    caller: &Caller,
+    service: DataInfoId,
+    provider: &str,
+    body: &[u8],
+    ttl: Duration,
+) -> Result<HttpResponse, HttpError> {
+    let value =
+        str::from_utf8(body).map_err(|_| bad_request("the request body is not valid UTF-8"))?;
+    let value = if value.is_empty() { provider } else { value };
+    let request = LeaseRequest::put_provider(service, provider, value, ttl);
+    if let LeaseReply::Renewed { .. } = gateway.lease(caller, request).await? {
+        gateway.refuse_if_moving()?;
+    }
+    Ok(reply::json(&json!({"success": true, "ttl": ttl.as_secs()})))
+}
+
+/// Deregisters a provider.
+pub(super) async fn end(
+    gateway: &Rc<Gateway>,
+    caller: &Caller,
+    service: DataInfoId,
+    provider: &str,
+) -> Result<HttpResponse, HttpError> {
+    let request = LeaseRequest::end_provider(service, provider);
+    match gateway.lease(caller, request).await? {
+        LeaseReply::Unknown => Err(not_found(
+            "provider not found: it was not registered with this access key, or its TTL expired",
+        )),
+        _ => Ok(success()),
+    }
+}

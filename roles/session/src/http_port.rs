@@ -1,0 +1,326 @@
+//! The HTTP port for clients, which the Nacos HTTP API and the `/v1` API share.
+//!
+//! Every core serves it. It checks the head of each request and routes it to one of the two. Requests
+//! for the admin API or the console are redirected to the admin port. The admin port in turn hands
+//! over its connections that request `/v1` paths.
+
+use std::borrow::Cow;
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
+use hyper::http::uri::Authority;
+use hyper::{Method, StatusCode};
+use rollcall_base::config::redaction::redact_url;
+use rollcall_base::http::{is_v1_path, reply};
+use rollcall_base::runtime::port_hint::PortHint;
+use rollcall_core::gateway::Protocol;
+use rollcall_core::protocol::http::ParameterError;
+use rollcall_core::protocol::nacos::{ContextPath, Form, context_path};
+use rollcall_io::http::{
+    Admitted, HandoffChannel, Http2Connection, HttpBody, HttpCapacity, HttpListener, HttpRefusal,
+    HttpRequest, HttpResponse, HttpServer, HttpService, OverTls, RequestHead, Urgency,
+};
+
+use super::gateway::{Gateway, HttpError};
+use super::http::{self, HttpApi, V1Call};
+use super::nacos::{self, Nacos};
+
+impl From<ParameterError> for HttpError {
+    fn from(error: ParameterError) -> Self {
+        Self(StatusCode::BAD_REQUEST, error.into())
+    }
+}
+
+/// Where the HTTP connections of one core come from.
+#[derive(Debug)]
+pub struct HttpSources {
+    /// Empty if the Nacos HTTP port is off.
+    pub listeners: Vec<HttpListener>,
+    /// Receives the connections that request `/v1` paths on the admin port.
+    pub from_admin_port: HandoffChannel,
+    /// The limits that all cores share.
+    pub capacity: HttpCapacity,
+}
+
+/// The request router of the port.
+#[derive(Clone)]
+pub(super) struct HttpPort {
+    pub(super) gateway: Rc<Gateway>,
+    pub(super) nacos: Rc<Nacos>,
+    pub(super) http: Rc<HttpApi>,
+    pub(super) admin_port: u16,
+    pub(super) is_admin_path: fn(&str) -> bool,
+    pub(super) context_path: ContextPath,
+}
+
+/// What the path of a request names.
+enum Target {
+    V1,
+    Console,
+    /// The path of a Nacos route. It is empty if the request is outside the context path.
+    Nacos(String),
+}
+
+impl Target {
+    fn protocol(&self) -> Protocol {
+        match self {
+            Self::V1 => Protocol::V1,
+            Self::Console | Self::Nacos(_) => Protocol::NacosHttp,
+        }
+    }
+
+    fn allowed_methods(&self, head: &RequestHead) -> Option<Cow<'static, str>> {
+        match self {
+            Self::V1 => http::allowed_methods(head.uri.path()).map(Cow::from),
+            Self::Console => Some("GET, HEAD".into()),
+            Self::Nacos(path) => nacos::allowed_methods(path).map(Cow::from),
+        }
+    }
+}
+
+/// Who answers an admitted request.
+pub(super) enum Destination {
+    V1(V1Call),
+    Nacos(String),
+    AdminPort(String),
+    Console,
+}
+
+impl HttpPort {
+    /// Serves the connections of `sources` on this executor.
+    pub(super) fn start(self, sources: HttpSources) -> std::io::Result<HttpServer> {
+        let server = HttpServer::start(sources.listeners, sources.capacity, self.clone())?;
+        let handoff = AdminPortHandoff {
+            // The admin port hands over no Nacos requests, even if their context path is the root.
+            port: Self {
+                context_path: ContextPath::default(),
+                ..self
+            },
+            to_admin_port: sources.from_admin_port.clone(),
+        };
+        server.accept_handoffs(sources.from_admin_port, handoff);
+        Ok(server)
+    }
+
+    fn target(&self, head: &RequestHead) -> Target {
+        let path = head.uri.path();
+        match self.context_path.resolve(path) {
+            Some(route) if route == context_path::STANDARD => Target::Console,
+            Some(route) => Target::Nacos(route),
+            None if path == "/" => Target::Console,
+            None if is_v1_path(path) => Target::V1,
+            None => Target::Nacos(String::new()),
+        }
+    }
+
+    /// Applies every check that needs only the head. `allowed` are the methods of its path, if that
+    /// is known.
+    fn destination(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+        target: Target,
+        allowed: Option<&str>,
+    ) -> Result<Destination, HttpError> {
+        match target {
+            // The admin port checks these requests itself.
+            Target::Nacos(path) if (self.is_admin_path)(&path) => {
+                return Ok(Destination::AdminPort(path));
+            }
+            Target::Console if [Method::GET, Method::HEAD].contains(&head.method) => {
+                return Ok(Destination::Console);
+            }
+            _ => {}
+        }
+        let is_tls = head.extensions.get::<OverTls>().is_some();
+        self.gateway
+            .admit_http(target.protocol(), head, peer, is_tls)?;
+        if let Some(allowed) = allowed
+            && !allowed.split(", ").any(|it| it == head.method.as_str())
+        {
+            let reason = format!("method not allowed; use {allowed}");
+            return Err(HttpError(StatusCode::METHOD_NOT_ALLOWED, reason));
+        }
+        match target {
+            Target::V1 => self.http.admit(head, peer).map(Destination::V1),
+            Target::Console => Ok(Destination::Console),
+            Target::Nacos(path) => Ok(Destination::Nacos(path)),
+        }
+    }
+
+    /// Nacos clients may send their credentials in a form, so the head cannot identify them.
+    async fn call_nacos(
+        &self,
+        path: &str,
+        request: &HttpRequest,
+    ) -> Result<HttpResponse, HttpError> {
+        let head = &request.head;
+        let content_type = head.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
+        let form = Form::of_request(head.uri.query(), content_type, &request.body)?;
+        let caller =
+            self.gateway
+                .authenticate_http(Protocol::NacosHttp, head, request.peer, &form)?;
+        let response = self.nacos.on_http_request(&caller, path, &form, request);
+        Ok(response.await)
+    }
+
+    /// Records a refusal, and renders it in the format of the request's API.
+    fn refuse(&self, head: &RequestHead, peer: SocketAddr, error: HttpError) -> HttpResponse {
+        let target = self.target(head);
+        self.gateway.refuse_http(target.protocol(), peer, &error);
+        match target {
+            Target::V1 => http::error_response(error),
+            Target::Console => nacos::error_response(context_path::STANDARD, error),
+            Target::Nacos(path) => nacos::error_response(&path, error),
+        }
+    }
+
+    fn record(&self, protocol: Protocol, peer: SocketAddr, refusal: &HttpRefusal) {
+        let error = HttpError(refusal.status, refusal.message.clone());
+        self.gateway.refuse_http(protocol, peer, &error);
+    }
+
+    /// Redirects to the admin port, which checks the permissions for admin requests. It reads no
+    /// credentials from parameters, so leaving them out does not change its response.
+    fn redirect_to_admin(&self, path: &str, request: &HttpRequest) -> HttpResponse {
+        let at = SocketAddr::new(request.local.ip(), self.admin_port);
+        let query = request.head.uri.query().map(|query| format!("?{query}"));
+        let to = format!("http://{at}{path}{}", query.unwrap_or_default());
+        redirect(StatusCode::TEMPORARY_REDIRECT, redact_url(&to))
+    }
+
+    /// Redirects to the console, under the host name by which the browser reached this port.
+    fn redirect_to_console(&self, request: &HttpRequest) -> HttpResponse {
+        let port = self.admin_port;
+        let host = request.head.headers.get(HOST);
+        let at = match host.and_then(|host| Authority::try_from(host.as_bytes()).ok()) {
+            Some(authority) => format!("{}:{port}", authority.host()),
+            None => SocketAddr::new(request.local.ip(), port).to_string(),
+        };
+        let scheme = if request.is_tls { "https" } else { "http" };
+        redirect(StatusCode::SEE_OTHER, format!("{scheme}://{at}/console"))
+    }
+}
+
+impl HttpService for HttpPort {
+    type Context = Destination;
+
+    fn admit(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+    ) -> Result<Admitted<Destination>, Box<HttpResponse>> {
+        let target = self.target(head);
+        let allowed = target.allowed_methods(head);
+        let mut response = if head.method == Method::OPTIONS && allowed.is_some() {
+            let mut response = HttpResponse::new(HttpBody::empty());
+            *response.status_mut() = StatusCode::NO_CONTENT;
+            response
+        } else {
+            match self.destination(head, peer, target, allowed.as_deref()) {
+                Ok(context) => {
+                    let urgency = Urgency::Ordinary;
+                    return Ok(Admitted::Here { context, urgency });
+                }
+                Err(error) => self.refuse(head, peer, error),
+            }
+        };
+        if [StatusCode::NO_CONTENT, StatusCode::METHOD_NOT_ALLOWED].contains(&response.status()) {
+            let allow = allowed.and_then(|it| HeaderValue::from_str(&it).ok());
+            response.headers_mut().extend(allow.map(|it| (ALLOW, it)));
+        }
+        Err(Box::new(response))
+    }
+
+    fn body_bytes_max(&self, head: &RequestHead) -> Option<usize> {
+        // Most requests have no body, and need no second lookup of their route.
+        if head.method != Method::POST {
+            return None;
+        }
+        match self.target(head) {
+            Target::Nacos(path) => nacos::body_bytes_max(head.method.as_str(), &path),
+            Target::V1 | Target::Console => None,
+        }
+    }
+
+    async fn answer(&self, destination: Destination, mut request: HttpRequest) -> HttpResponse {
+        if request.head.method == Method::HEAD {
+            // The server leaves the body out.
+            request.head.method = Method::GET;
+        }
+        let is_nacos = matches!(destination, Destination::Nacos(_));
+        let result = match destination {
+            Destination::V1(call) => self.http.handle(&call, &request).await,
+            Destination::Nacos(path) => self.call_nacos(&path, &request).await,
+            Destination::AdminPort(path) => Ok(self.redirect_to_admin(&path, &request)),
+            Destination::Console => Ok(self.redirect_to_console(&request)),
+        };
+        let mut response = result.unwrap_or_else(|it| self.refuse(&request.head, request.peer, it));
+        if is_nacos
+            && response.status() == StatusCode::NOT_FOUND
+            && !request.head.uri.path().starts_with(context_path::STANDARD)
+        {
+            PortHint::add(&mut response, self.admin_port);
+        }
+        if response.status() == StatusCode::SERVICE_UNAVAILABLE {
+            // A load balancer can then send the retry to another node.
+            let close = HeaderValue::from_static("close");
+            response.headers_mut().insert(CONNECTION, close);
+        }
+        response
+    }
+
+    fn on_refused(&self, peer: SocketAddr, refusal: &HttpRefusal) {
+        self.record(Protocol::NacosHttp, peer, refusal);
+    }
+
+    /// Hands an HTTP/2 connection to the gRPC server, so one open port is enough for clients whose
+    /// gRPC port is configurable.
+    fn take_over(&self, connection: Http2Connection) {
+        self.nacos.take_over(connection);
+    }
+}
+
+/// Serves the connections that the admin port handed over. It hands a connection back when a
+/// request is not for `/v1`.
+struct AdminPortHandoff {
+    port: HttpPort,
+    to_admin_port: HandoffChannel,
+}
+
+impl HttpService for AdminPortHandoff {
+    type Context = Destination;
+
+    fn admit(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+    ) -> Result<Admitted<Destination>, Box<HttpResponse>> {
+        if is_v1_path(head.uri.path()) {
+            self.port.admit(head, peer)
+        } else {
+            Ok(Admitted::Handoff(self.to_admin_port.clone()))
+        }
+    }
+
+    async fn answer(&self, destination: Destination, request: HttpRequest) -> HttpResponse {
+        self.port.answer(destination, request).await
+    }
+
+    fn on_refused(&self, peer: SocketAddr, refusal: &HttpRefusal) {
+        self.port.record(Protocol::V1, peer, refusal);
+    }
+}
+
+fn redirect(status: StatusCode, to: String) -> HttpResponse {
+    let mut response = reply::typed(reply::TEXT, format!("see {to}\n"));
+    *response.status_mut() = match HeaderValue::try_from(to) {
+        Ok(to) => {
+            response.headers_mut().insert(LOCATION, to);
+            status
+        }
+        Err(_) => StatusCode::BAD_REQUEST,
+    };
+    response
+}

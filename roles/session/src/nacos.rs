@@ -1,0 +1,378 @@
+//! The Nacos front end of one core: maps the gRPC and HTTP naming APIs onto the gateway.
+//!
+//! ```text
+//! gRPC call ──► gateway ──► Session ──► Answer ──► gRPC response
+//!                              └──────► Push ────► a waiting call, and the client stream
+//! ```
+//!
+//! Clients that use HTTP hold no connection, and any core may get any of their requests. Their
+//! instances are leases or stored instances of the gateway.
+
+mod batches;
+mod config;
+mod grpc_calls;
+mod home;
+mod http;
+mod instance_reads;
+mod instance_writes;
+mod metadata_batches;
+mod naming;
+mod polls;
+mod readiness;
+mod route_table;
+mod router;
+mod services;
+mod setup;
+mod subscriptions;
+mod tools;
+mod versions;
+
+use std::cell::{Cell, RefCell};
+use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rollcall_base::runtime::messages::ClusterTopology;
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal};
+use rollcall_core::limits;
+use rollcall_core::machine::{Instant, Now};
+use rollcall_core::meta::{MetaState, time_scale};
+use rollcall_core::model::names::{ConnectId, DataInfoId};
+use rollcall_core::protocol::nacos::config::response::notification_number;
+use rollcall_core::protocol::nacos::ref_time::TimeScale;
+use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMessage};
+use rollcall_core::protocol::nacos::{GrpcMessage, NacosService, datagram, response, service_info};
+use rollcall_core::query::ClientInfo;
+use rollcall_core::query::topic::Projection;
+use rollcall_core::session::Session;
+use rollcall_core::session::pushes::PushContent;
+use rollcall_core::stats::Stats;
+use rollcall_io::clock::Clock;
+use rollcall_io::grpc::{self, GrpcSendQueue, GrpcServer};
+use rollcall_io::http::Http2Connection;
+use rollcall_io::net::{CloseReason, NetOptions, SocketEndedBy, TransportKind};
+use rollcall_io::tls::PeerCertificate;
+
+use crate::gateway::{Gateway, GatewayConnection, GatewayEvent};
+use polls::Pollers;
+
+pub(crate) use config::body_bytes_max;
+pub(crate) use http::error_response;
+pub(crate) use router::allowed_methods;
+
+/// The Nacos clients of one core.
+pub struct Nacos {
+    gateway: Rc<Gateway>,
+    /// The client addresses whose requests are logged.
+    traced_clients: Arc<[IpAddr]>,
+    /// Whether registrations are checked as Nacos checks them.
+    checks_names: Cell<bool>,
+    /// `[nacos] check_names`.
+    configured_check: Option<bool>,
+    /// The switch `lightBeatEnabled`.
+    is_light_beat_enabled: Cell<bool>,
+    /// The other nodes, in cluster mode.
+    peers: RefCell<Option<Arc<ClusterTopology>>>,
+    server: RefCell<Option<GrpcServer<Self>>>,
+    pollers: Pollers,
+    config_queries: config::QueryCache,
+    /// The instances of batch registrations that the session has yet to answer.
+    batched_instances: Cell<usize>,
+}
+
+impl Nacos {
+    pub(crate) fn new(
+        gateway: Rc<Gateway>,
+        traced_clients: Arc<[IpAddr]>,
+        configured_check: Option<bool>,
+    ) -> Self {
+        Self {
+            gateway,
+            traced_clients,
+            checks_names: Cell::default(),
+            configured_check,
+            is_light_beat_enabled: Cell::new(true),
+            peers: RefCell::default(),
+            server: RefCell::default(),
+            pollers: Pollers::default(),
+            config_queries: config::QueryCache::default(),
+            batched_instances: Cell::default(),
+        }
+    }
+
+    /// Reads the stored settings that requests depend on, at startup and after each change.
+    pub fn on_settings(&self, meta: &MetaState) {
+        // The clients of an upgraded registry may use names that earlier releases accepted.
+        let is_new = time_scale::current(meta) == TimeScale::Milliseconds;
+        self.checks_names
+            .set(self.configured_check.unwrap_or(is_new));
+        self.load_switches(meta);
+    }
+
+    /// Starts the gRPC server.
+    pub(crate) fn serve_grpc(
+        self: &Rc<Self>,
+        listeners: Vec<TcpListener>,
+        transport: TransportKind,
+        settings: NetOptions,
+    ) -> std::io::Result<()> {
+        let Gateway {
+            core,
+            wake_handle,
+            admission,
+            ..
+        } = &*self.gateway;
+        let server = GrpcServer::new(
+            *core,
+            listeners,
+            transport,
+            settings,
+            wake_handle,
+            Arc::clone(admission),
+            Rc::clone(self),
+        )?;
+        self.server.replace(Some(server));
+        Ok(())
+    }
+
+    /// Serves gRPC on a connection that arrived on the HTTP port.
+    pub(crate) fn take_over(&self, connection: Http2Connection) {
+        if let Some(server) = &mut *self.server.borrow_mut() {
+            server.take_over(connection);
+        }
+    }
+
+    /// Reads from the gRPC connections. Returns false if there was no input.
+    pub fn poll_grpc(&self, now: Now) -> bool {
+        let mut server = self.server.borrow_mut();
+        server.as_mut().is_some_and(|server| server.poll(now))
+    }
+
+    /// Writes the pending output of the gRPC connections.
+    pub fn flush(&self) {
+        if let Some(server) = &mut *self.server.borrow_mut() {
+            server.flush();
+        }
+    }
+
+    /// Adds the traffic of the gRPC connections to `stats`.
+    pub fn add_traffic_stats(&self, stats: &mut Stats) {
+        if let Some(server) = &*self.server.borrow() {
+            server.report_traffic(stats);
+        }
+    }
+
+    /// Asks a client to reconnect to `host:port`. A client that ignores this is disconnected
+    /// shortly afterwards.
+    pub fn redirect(&self, id: ConnectId, to: &str) {
+        let (Some(connection), Some((host, port))) = (self.gateway.find(id), to.rsplit_once(':'))
+        else {
+            return self
+                .gateway
+                .close(id, SocketEndedBy::Us(CloseReason::Drain));
+        };
+        let leaves_by = Clock::monotonic() + limits::NACOS_PROBE_TIMEOUT;
+        connection.redirect_deadline.set(Some(leaves_by));
+        connection.outbox.send(response::reset(host, port), None);
+    }
+
+    /// Sets the peer nodes, for the server list.
+    pub fn set_peers(&self, peers: Arc<ClusterTopology>) {
+        self.peers.replace(Some(peers));
+    }
+
+    /// Returns whether the gRPC server lets the core sleep. If it does, any further input wakes the
+    /// core.
+    pub(crate) fn prepare_sleep(&self, now: Now, deadline: Option<Instant>) -> bool {
+        let mut server = self.server.borrow_mut();
+        server
+            .as_mut()
+            .is_none_or(|server| server.prepare_sleep(now, deadline))
+    }
+
+    /// Closes the gRPC listeners.
+    pub(crate) fn stop_accepting(&self) {
+        if let Some(server) = &mut *self.server.borrow_mut() {
+            server.stop_accepting();
+        }
+    }
+
+    /// Completes the calls that wait for this list. Also sends it to the client, unless all of them
+    /// were one-time queries.
+    pub(crate) fn push(
+        &self,
+        connection: &Rc<GatewayConnection>,
+        number: u32,
+        push: PushContent,
+        session: &mut Session,
+    ) {
+        let service = match push.key.projection {
+            Projection::Instances(_) => push.body.clone(),
+            // A client that may not subscribe receives an empty list in the Nacos format.
+            _ => {
+                let time = time_scale::current(session.settings()).ref_time(push.version);
+                service_info::encode_empty(&push.key.data_info_id, time).into()
+            }
+        };
+        // An empty body stands for a list that is too large to send.
+        if !connection.deliver_list(Clock::monotonic(), &push, &service) || service.is_empty() {
+            return self.gateway.acknowledge(connection, number);
+        }
+        if !connection.outbox.has_room() {
+            return session.on_blocked(connection.id, number);
+        }
+        let Some(datagrams) = connection.datagrams.borrow().clone() else {
+            let message = response::notify(number, service);
+            return connection.outbox.send(message, Some(number));
+        };
+        let message = datagram::encode_push(number, &service_info::standalone(&service));
+        if message.is_some_and(|message| datagrams.send(&message).is_ok()) {
+            self.gateway
+                .queue_event(connection, GatewayEvent::Sent(number));
+        } else {
+            // The client polls again soon.
+            self.gateway.acknowledge(connection, number);
+        }
+    }
+
+    /// Checks gRPC timeouts, expires polls, and repeats pushes and notifications.
+    pub(crate) fn sweep(self: &Rc<Self>, now: Instant) {
+        if let Some(server) = &mut *self.server.borrow_mut() {
+            server.expire_calls(now);
+        }
+        self.expire_pollers(now);
+        self.gateway.repeat_pushes(now);
+        self.gateway.retry_config_notifications(now);
+        self.config_queries.clear();
+    }
+
+    /// Restarts the gRPC server's timers after a stall of this core.
+    pub(crate) fn on_stall(&self, now: Now) {
+        if let Some(server) = &mut *self.server.borrow_mut() {
+            server.on_stall(now);
+        }
+    }
+
+    fn id_of(&self, service: &NacosService) -> DataInfoId {
+        service.data_info_id(&mut self.gateway.names.borrow_mut())
+    }
+
+    fn authorize(
+        &self,
+        caller: &Caller,
+        permission: Permission,
+        service: &NacosService,
+    ) -> Result<Grant, Refusal> {
+        self.gateway
+            .authorize(caller, permission, &self.id_of(service))
+    }
+}
+
+impl grpc::GrpcService for Nacos {
+    type Connection = GatewayConnection;
+
+    fn opened(
+        &self,
+        peer: SocketAddr,
+        local: SocketAddr,
+        line: Rc<GrpcSendQueue>,
+    ) -> Rc<GatewayConnection> {
+        self.gateway.opened(peer, local, line)
+    }
+
+    fn on_certificate(&self, connection: &GatewayConnection, certificate: &PeerCertificate) {
+        self.gateway.on_certificate(connection, certificate);
+    }
+
+    async fn answer(
+        self: Rc<Self>,
+        connection: Rc<GatewayConnection>,
+        message: Bytes,
+    ) -> GrpcMessage {
+        connection.mark_active(Clock::monotonic());
+        self.on_call(&connection, &message).await
+    }
+
+    fn on_stream_message(&self, connection: &GatewayConnection, message: &[u8]) {
+        connection.mark_active(Clock::monotonic());
+        let decoded = NacosStreamMessage::decode(message);
+        match decoded {
+            Ok(NacosStreamMessage::Setup {
+                app,
+                client_version,
+                labels,
+                wants_abilities,
+            }) => {
+                if !self.admit(connection, &app) {
+                    return;
+                }
+                let mut names = self.gateway.names.borrow_mut();
+                let labels = labels.iter();
+                let labels = labels.map(|(name, value)| (names.intern(name), names.intern(value)));
+                let client_info = ClientInfo {
+                    labels: labels.collect(),
+                    client_version: Some(names.intern(&client_version)),
+                    connection: Some(connection.name.as_str().into()),
+                };
+                connection.client_info.replace(client_info);
+                connection.app.replace(names.intern(&app));
+                if wants_abilities {
+                    connection.outbox.send(response::abilities(), None);
+                }
+            }
+            Ok(NacosStreamMessage::Response {
+                request_id,
+                is_accepted,
+            }) => {
+                if let Some(number) = notification_number(&request_id).filter(|_| is_accepted) {
+                    self.gateway.on_config_acknowledged(connection.id, number);
+                } else if let (Ok(number), Some(connection)) =
+                    (request_id.parse(), self.gateway.find(connection.id))
+                {
+                    self.gateway.queue_event(
+                        &connection,
+                        GatewayEvent::Acknowledged {
+                            number,
+                            is_accepted,
+                        },
+                    );
+                }
+            }
+            Err(error) => {
+                // A client whose setup is invalid must not escape the limit of its application.
+                if matches!(error, NacosRequestError::InvalidField(_)) {
+                    return self.reset(connection, &error.into());
+                }
+                let connection = connection.id;
+                tracing::debug!(target: "rollcall::nacos", %connection, %error, "ignoring an unrecognized message on a Nacos client stream");
+            }
+        }
+    }
+
+    fn on_refused(&self, connection: &GatewayConnection, refusal: &Refusal) {
+        self.gateway
+            .refuse(Protocol::NacosGrpc, connection.peer, refusal);
+    }
+
+    fn sent(&self, connection: &GatewayConnection, number: u32) {
+        if let Some(connection) = self.gateway.find(connection.id) {
+            self.gateway
+                .queue_event(&connection, GatewayEvent::Sent(number));
+        }
+    }
+
+    fn on_writable(&self, connection: &GatewayConnection) {
+        self.gateway.resume_config_notifications(connection);
+        if let Some(connection) = self.gateway.find(connection.id) {
+            self.gateway
+                .queue_event(&connection, GatewayEvent::Writable);
+        }
+    }
+
+    fn closed(&self, connection: &GatewayConnection, ended_by: SocketEndedBy) {
+        self.gateway.close_config_listener(connection.id);
+        self.gateway.on_closed(connection, ended_by);
+    }
+}

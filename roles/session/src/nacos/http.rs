@@ -1,0 +1,68 @@
+//! The requests that the areas of the Nacos HTTP API handle.
+
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
+use rollcall_core::protocol::nacos::{Form, NacosService};
+use rollcall_io::http::{HttpRequest, HttpResponse};
+
+use crate::gateway::HttpError;
+
+use super::Nacos;
+use super::versions::{NacosHttpCall, NacosHttpResult};
+
+/// An authenticated request, which may have come through another node.
+pub(super) struct FormRequest<'a> {
+    pub(super) caller: &'a Caller,
+    pub(super) form: &'a Form,
+    /// Whether the caller is on this node's host.
+    pub(super) is_local: bool,
+}
+
+/// An authenticated request for a route.
+pub(super) struct RoutedRequest<'a> {
+    pub(super) caller: &'a Caller,
+    pub(super) form: &'a Form,
+    /// Whether the caller is on this node's host.
+    pub(super) is_local: bool,
+    /// Starts with `/nacos`, whatever the context path is.
+    pub(super) path: &'a str,
+    pub(super) call: &'a NacosHttpCall,
+    pub(super) http: &'a HttpRequest,
+}
+
+impl<'a> RoutedRequest<'a> {
+    pub(super) fn form_request(&self) -> FormRequest<'a> {
+        FormRequest {
+            caller: self.caller,
+            form: self.form,
+            is_local: self.is_local,
+        }
+    }
+
+    /// Renders a result in the request's API version.
+    pub(super) fn respond(&self, result: NacosHttpResult) -> HttpResponse {
+        self.call.response(result)
+    }
+}
+
+/// The refusal of a request with a missing or invalid parameter.
+pub(super) fn malformed(reason: impl Into<String>) -> Refusal {
+    Refusal::new(RefusalKind::Malformed, reason)
+}
+
+/// Renders an error in the format of the Nacos API version that `path` belongs to.
+pub(crate) fn error_response(path: &str, error: HttpError) -> HttpResponse {
+    NacosHttpCall::of(path).response(error.into())
+}
+
+impl Nacos {
+    /// Checks a permission on the service that a request names.
+    pub(super) fn authorize_form(
+        &self,
+        request: &FormRequest<'_>,
+        permission: Permission,
+    ) -> Result<Grant, Refusal> {
+        let service = NacosService::from_form(request.form)?;
+        self.authorize(request.caller, permission, &service)
+    }
+}

@@ -1,0 +1,201 @@
+//! The HTTP routes for instances and for logging in, in all versions of the Nacos API.
+
+use std::rc::Rc;
+
+use hyper::StatusCode;
+use hyper::header::{AUTHORIZATION, HeaderValue};
+use rollcall_base::http::reply;
+use rollcall_core::gateway::Refusal;
+use rollcall_core::protocol::http::parameters::decode_segment;
+use rollcall_core::protocol::nacos::service_info;
+use rollcall_io::http::HttpResponse;
+use serde_json::json;
+
+use crate::gateway::Endpoints;
+
+use super::Nacos;
+use super::http::{FormRequest, RoutedRequest, malformed};
+use super::route_table::Route;
+use super::versions::{self, ApiVersion, NacosHttpResult};
+
+use NamingOperation::{Get, List, LogIn, RemoveMetadata, SetHealth, SetMetadata, Statuses, Write};
+
+/// The token lifetime reported to clients, in seconds.
+const TOKEN_TTL_S: u32 = 18_000;
+
+/// What a request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NamingOperation {
+    Get,
+    Write(InstanceWrite),
+    List,
+    Statuses,
+    SetMetadata,
+    RemoveMetadata,
+    SetHealth,
+    LogIn,
+}
+
+/// A write that older nodes forward to the home of an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum InstanceWrite {
+    Register,
+    Update,
+    Deregister,
+    Heartbeat,
+}
+
+const REGISTER: NamingOperation = Write(InstanceWrite::Register);
+const UPDATE: NamingOperation = Write(InstanceWrite::Update);
+const DEREGISTER: NamingOperation = Write(InstanceWrite::Deregister);
+const HEARTBEAT: NamingOperation = Write(InstanceWrite::Heartbeat);
+
+pub(super) const INSTANCE: &str = "/nacos/v1/ns/instance";
+const INSTANCE_V2: &str = "/nacos/v2/ns/instance";
+const INSTANCE_V3: &str = "/nacos/v3/client/ns/instance";
+const INSTANCE_ADMIN: &str = "/nacos/v3/admin/ns/instance";
+const METADATA: &str = "/nacos/v1/ns/instance/metadata/batch";
+const METADATA_V2: &str = "/nacos/v2/ns/instance/metadata/batch";
+const METADATA_ADMIN: &str = "/nacos/v3/admin/ns/instance/metadata/batch";
+
+pub(super) static ROUTES: &[Route<NamingOperation>] = &[
+    Route::new("GET", INSTANCE, Get),
+    Route::new("POST", INSTANCE, REGISTER),
+    Route::new("PUT", INSTANCE, UPDATE),
+    Route::new("PATCH", INSTANCE, UPDATE),
+    Route::new("DELETE", INSTANCE, DEREGISTER),
+    Route::new("GET", INSTANCE_V2, Get),
+    Route::new("POST", INSTANCE_V2, REGISTER),
+    Route::new("PUT", INSTANCE_V2, UPDATE),
+    Route::new("PATCH", INSTANCE_V2, UPDATE),
+    Route::new("DELETE", INSTANCE_V2, DEREGISTER),
+    Route::new("GET", INSTANCE_V3, Get),
+    Route::new("POST", INSTANCE_V3, REGISTER),
+    Route::new("PUT", INSTANCE_V3, UPDATE),
+    Route::new("PATCH", INSTANCE_V3, UPDATE),
+    Route::new("DELETE", INSTANCE_V3, DEREGISTER),
+    Route::new("GET", INSTANCE_ADMIN, Get),
+    Route::new("POST", INSTANCE_ADMIN, REGISTER),
+    Route::new("PUT", INSTANCE_ADMIN, UPDATE),
+    Route::new("DELETE", INSTANCE_ADMIN, DEREGISTER),
+    Route::new("PUT", "/nacos/v3/admin/ns/instance/partial", UPDATE),
+    Route::new("PUT", "/nacos/v1/ns/instance/beat", HEARTBEAT),
+    Route::new("PUT", "/nacos/v2/ns/instance/beat", HEARTBEAT),
+    Route::new("PUT", "/nacos/v3/client/ns/instance/beat", HEARTBEAT),
+    Route::new("GET", "/nacos/v1/ns/instance/statuses", Statuses),
+    Route::new("GET", "/nacos/v2/ns/instance/statuses/*", Statuses),
+    Route::new("GET", "/nacos/v1/ns/instance/list", List),
+    Route::new("GET", "/nacos/v2/ns/instance/list", List),
+    Route::new("GET", "/nacos/v3/client/ns/instance/list", List),
+    Route::new("PUT", METADATA, SetMetadata),
+    Route::new("DELETE", METADATA, RemoveMetadata),
+    Route::new("PUT", METADATA_V2, SetMetadata),
+    Route::new("DELETE", METADATA_V2, RemoveMetadata),
+    Route::new("PUT", METADATA_ADMIN, SetMetadata),
+    Route::new("DELETE", METADATA_ADMIN, RemoveMetadata),
+    Route::new("PUT", "/nacos/v1/ns/health/instance", SetHealth),
+    Route::new("PUT", "/nacos/v2/ns/health/instance", SetHealth),
+    Route::new("PUT", "/nacos/v2/ns/health", SetHealth),
+    Route::new("PUT", "/nacos/v3/client/ns/health/instance", SetHealth),
+    Route::new("PUT", "/nacos/v3/admin/ns/health/instance", SetHealth),
+    Route::new("POST", "/nacos/v1/auth/login", LogIn),
+    Route::new("POST", "/nacos/v1/auth/users/login", LogIn),
+    Route::new("POST", "/nacos/v3/auth/user/login", LogIn),
+];
+
+impl Nacos {
+    pub(super) async fn on_naming_request(
+        self: &Rc<Self>,
+        operation: NamingOperation,
+        routed: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, Refusal> {
+        let (call, request) = (routed.call, &routed.form_request());
+        let endpoints = Endpoints::of(routed.http);
+        let is_v3 = call.version() == ApiVersion::V3;
+        let result = match operation {
+            REGISTER if is_v3 && request.form.boolean("heartBeat") == Ok(Some(true)) => {
+                return self.respond_to_heartbeat(routed).await;
+            }
+            Write(InstanceWrite::Heartbeat) => return self.respond_to_heartbeat(routed).await,
+            Write(write) => {
+                let method = routed.http.head.method.as_str();
+                self.route_write(write, method, request).await?
+            }
+            Get => self.get_instance(call, request, endpoints).await?,
+            // Nacos 3 clients get the instances without the service around them.
+            List if is_v3 => {
+                let list = self.list_instances(request, endpoints).await?.body;
+                NacosHttpResult::json(list.slice_ref(service_info::hosts(&list).unwrap_or(&list)))
+            }
+            List => self.list_instances(request, endpoints).await?,
+            Statuses => self.list_statuses(request.caller, &key_of(routed)?).await?,
+            SetMetadata => self.edit_metadata(request, Some).await?,
+            RemoveMetadata => self.edit_metadata(request, |_| None).await?,
+            SetHealth => self.set_health(request).await?,
+            LogIn => return self.log_in(routed),
+        };
+        Ok(routed.respond(result))
+    }
+
+    async fn respond_to_heartbeat(
+        self: &Rc<Self>,
+        routed: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, Refusal> {
+        let request = routed.form_request();
+        let result = self.route_write(InstanceWrite::Heartbeat, "PUT", &request);
+        let result = result.await?;
+        Ok(match routed.call.version() {
+            ApiVersion::V3 => versions::v3_heartbeat_response(routed.call, result),
+            // The v2 API has no envelope here.
+            _ if result.status == StatusCode::OK => reply::typed(reply::JSON, result.body),
+            _ => routed.respond(result),
+        })
+    }
+
+    /// Handles a write here, unless an older node is the home of its instance.
+    async fn route_write(
+        self: &Rc<Self>,
+        write: InstanceWrite,
+        method: &str,
+        request: &FormRequest<'_>,
+    ) -> Result<NacosHttpResult, Refusal> {
+        let is_heartbeat = write == InstanceWrite::Heartbeat;
+        let endpoint = if is_heartbeat { "/beat" } else { "" };
+        let forwarded = self.forward_to_older_home(request.caller, method, endpoint, request.form);
+        let result = match forwarded.await {
+            Some(result) => result,
+            None => self.perform_write(write, request).await?,
+        };
+        if is_heartbeat && result.status == StatusCode::OK {
+            self.gateway.refuse_if_moving()?;
+        }
+        Ok(result)
+    }
+
+    /// Clients that have a user name and a password request a token first.
+    fn log_in(&self, request: &RoutedRequest<'_>) -> Result<HttpResponse, Refusal> {
+        let [name, password] =
+            ["username", "password"].map(|it| request.form.value(it).unwrap_or_default());
+        let token = self.gateway.log_in(request.caller.peer, name, password)?;
+        let mut response = reply::json(&json!({
+            "accessToken": token,
+            "tokenTtl": TOKEN_TTL_S,
+            "globalAdmin": false,
+            "username": name,
+        }));
+        let header = HeaderValue::try_from(format!("Bearer {token}")).ok();
+        let headers = response.headers_mut();
+        headers.extend(header.map(|it| (AUTHORIZATION, it)));
+        Ok(response)
+    }
+}
+
+/// The service of a request for statuses: a parameter in v1, and the last segment of the path in v2.
+fn key_of(request: &RoutedRequest<'_>) -> Result<String, Refusal> {
+    if request.call.version() == ApiVersion::V1 {
+        let key = request.form.value("key").map(str::to_owned);
+        return key.ok_or_else(|| malformed("parameter key is missing"));
+    }
+    let segment = request.path.rsplit('/').next().unwrap_or_default();
+    decode_segment(segment).map_err(|reason| malformed(format!("the key {reason}")))
+}

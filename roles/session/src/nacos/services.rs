@@ -1,0 +1,92 @@
+//! The HTTP requests that list the names of services, and that create, change and remove a service.
+
+use rollcall_base::runtime::messages::catalog::{CatalogQuery, ToolError, ToolErrorCode};
+use rollcall_core::auth::Permission;
+use rollcall_core::gateway::stored::StoredChange;
+use rollcall_core::gateway::{Grant, Refusal, RefusalKind, check_name};
+use rollcall_core::protocol::nacos::NacosService;
+use rollcall_core::protocol::nacos::settings::SettingsEdit;
+use rollcall_core::protocol::nacos::tools::{NacosPage, ToolApi};
+use serde_json::json;
+
+use super::Nacos;
+use super::http::{FormRequest, RoutedRequest, malformed};
+use super::versions::NacosHttpResult;
+
+/// The page size of a request that names none.
+const PAGE_SIZE: usize = 20;
+/// The largest page of `/v2`, as in Nacos.
+const V2_PAGE_SIZE_MAX: usize = 500;
+
+impl Nacos {
+    pub(super) async fn list_services(
+        &self,
+        request: &RoutedRequest<'_>,
+    ) -> Result<NacosHttpResult, Refusal> {
+        let (form, api) = (request.form, ToolApi::of_path(request.path));
+        let group = NacosService::group_from_form(form)?;
+        let mut page = NacosPage::from_form(form, api, PAGE_SIZE).map_err(malformed)?;
+        if api == ToolApi::V2 {
+            page = page.at_most(V2_PAGE_SIZE_MAX);
+        }
+        let names = self.gateway.list_services(request.caller, &group).await?;
+        let field = request.call.field_name("doms", "services");
+        let body = json!({"count": names.len(), field: page.of(&names).collect::<Vec<_>>()});
+        Ok(NacosHttpResult::json(body.to_string()))
+    }
+
+    /// Stores the settings of a service that has none, which keeps it listed without instances.
+    pub(super) async fn create_service(
+        &self,
+        request: &RoutedRequest<'_>,
+    ) -> Result<NacosHttpResult, ToolError> {
+        let service = NacosService::from_form(request.form).map_err(Refusal::from)?;
+        let (caller, api) = (request.caller, ToolApi::of_path(request.path));
+        if !caller.is_operator {
+            self.authorize(caller, Permission::Publish, &service)?;
+        }
+        let query = CatalogQuery::ExpectNew(service.id());
+        self.gateway.ask_catalog(caller, api, query).await?;
+        Ok(self.edit_service(&request.form_request()).await?)
+    }
+
+    pub(super) async fn edit_service(
+        &self,
+        request: &FormRequest<'_>,
+    ) -> Result<NacosHttpResult, Refusal> {
+        let service = NacosService::from_form(request.form)?.id();
+        check_name(
+            "clusterName",
+            request.form.value("clusterName").unwrap_or_default(),
+        )?;
+        let edit = SettingsEdit::from_form(request.form).map_err(malformed)?;
+        self.store(request, StoredChange::EditSettings(service, edit))
+            .await?;
+        Ok(NacosHttpResult::ok())
+    }
+
+    /// Removes the settings of a service that has no instances. An operator whose key cannot see the
+    /// instances removes them regardless.
+    pub(super) async fn remove_service(
+        &self,
+        request: &FormRequest<'_>,
+    ) -> Result<NacosHttpResult, ToolError> {
+        if let Ok(grant) = self.authorize_form(request, Permission::Publish)
+            && self.has_instances(&grant).await?
+        {
+            let message = "the service still has instances; deregister them first";
+            return Err(ToolErrorCode::ServiceNotEmpty.error(message));
+        }
+        let service = NacosService::from_form(request.form).map_err(Refusal::from)?;
+        self.store(request, StoredChange::RemoveSettings(service.id()))
+            .await?;
+        Ok(NacosHttpResult::ok())
+    }
+
+    async fn has_instances(&self, grant: &Grant) -> Result<bool, Refusal> {
+        match self.gateway.instances_of(grant, None).await {
+            Err(refusal) if refusal.kind == RefusalKind::TooLarge => Ok(true),
+            listed => Ok(!listed?.is_empty()),
+        }
+    }
+}
