@@ -31,41 +31,43 @@ fn hears<const N: usize>(client: &mut RawClient, ranges: [Range<usize>; N]) -> [
     heard
 }
 
-on_one_and_two_cores! {
-    /// Three publishers of 7 MiB each and a reader limited to 3 MiB/s. The list and another service
-    /// change during the transfer.
-    fn a_list_of_21_mib_reaches_a_slow_reader_and_cuts_nobody(cores: usize) {
-        let node = Rollcall::start(cores);
-        let mut publishers: Vec<_> = (0..3).map(|_| node.client()).collect();
-        for (number, publisher) in publishers.iter_mut().enumerate() {
-            publish_big(publisher, &format!("p{number}"), 1, 'a');
-        }
-        let mut readers: Vec<_> = (0..3).map(|_| node.client()).collect();
-        readers.push(RawClient::connect_slowly(node.addresses.bolt, 3 << 20));
-        for reader in &mut readers {
-            reader.register_ok(&Registration::new("small", "s").subscribe("zone"));
-            reader.send(&Registration::new("big", "b").subscribe("zone"));
-        }
-        let fast = readers.len() - 1;
-        let mut long = 0;
-        for reader in &mut readers[..fast] {
-            [long] = hears(reader, [FULL]);
-        }
-
-        let mut other = node.client();
-        let change = "a change that makes the list longer".repeat(20_000);
-        for service in ["big", "small"] {
-            let registration = Registration::new(service, "change");
-            other.register_ok(&registration.publish(Some(&[change.as_str().into()])));
-        }
-
-        let longer = long + change.len()..22 * MIB;
-        for reader in &mut readers {
-            hears(reader, [longer.clone(), change.len()..MIB]);
-        }
-        assert_eq!(node.metric("rollcall_connections_closed_total{reason=\"slow_reader\"}"), 0);
+/// Three publishers of 7 MiB each and a reader limited to 3 MiB/s. The list and another service
+/// change during the transfer.
+fn a_list_of_21_mib_reaches_a_slow_reader_and_cuts_nobody(cores: usize) {
+    let node = Rollcall::start(cores);
+    let mut publishers: Vec<_> = (0..3).map(|_| node.client()).collect();
+    for (number, publisher) in publishers.iter_mut().enumerate() {
+        publish_big(publisher, &format!("p{number}"), 1, 'a');
     }
+    let mut readers: Vec<_> = (0..3).map(|_| node.client()).collect();
+    readers.push(RawClient::connect_slowly(node.addresses.bolt, 3 << 20));
+    for reader in &mut readers {
+        reader.register_ok(&Registration::new("small", "s").subscribe("zone"));
+        reader.send(&Registration::new("big", "b").subscribe("zone"));
+    }
+    let fast = readers.len() - 1;
+    let mut long = 0;
+    for reader in &mut readers[..fast] {
+        [long] = hears(reader, [FULL]);
+    }
+
+    let mut other = node.client();
+    let change = "a change that makes the list longer".repeat(20_000);
+    for service in ["big", "small"] {
+        let registration = Registration::new(service, "change");
+        other.register_ok(&registration.publish(Some(&[change.as_str().into()])));
+    }
+
+    let longer = long + change.len()..22 * MIB;
+    for reader in &mut readers {
+        hears(reader, [longer.clone(), change.len()..MIB]);
+    }
+    assert_eq!(
+        node.metric("rollcall_connections_closed_total{reason=\"slow_reader\"}"),
+        0
+    );
 }
+on_one_and_two_cores!(a_list_of_21_mib_reaches_a_slow_reader_and_cuts_nobody);
 
 fn with_small_limit() -> Options {
     let options = Options::cores(1).with_nacos();

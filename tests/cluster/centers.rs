@@ -70,58 +70,60 @@ impl Observer {
     }
 }
 
-on_one_and_two_cores! {
-    fn each_center_is_shown_and_one_that_is_lost_stays_as_it_was(cores: usize) {
-        let [east, mut west, south] = ["east", "west", "south"].map(|name| center(name, cores));
-        name(&east, "west", &[west.addresses.bolt]);
-        let mut subscriber = Observer::at(&east);
-        let (_here, _there) = (publish(&east, "in east"), publish(&west, "in west"));
-        subscriber.sees("east", &["in east"]);
-        subscriber.sees("west", &["in west"]);
-        // Existing subscribers also see a data center that is added later.
-        let _elsewhere = publish(&south, "in south");
-        name(&east, "south", &[south.addresses.bolt]);
-        subscriber.sees("south", &["in south"]);
+fn each_center_is_shown_and_one_that_is_lost_stays_as_it_was(cores: usize) {
+    let [east, mut west, south] = ["east", "west", "south"].map(|name| center(name, cores));
+    name(&east, "west", &[west.addresses.bolt]);
+    let mut subscriber = Observer::at(&east);
+    let (_here, _there) = (publish(&east, "in east"), publish(&west, "in west"));
+    subscriber.sees("east", &["in east"]);
+    subscriber.sees("west", &["in west"]);
+    // Existing subscribers also see a data center that is added later.
+    let _elsewhere = publish(&south, "in south");
+    name(&east, "south", &[south.addresses.bolt]);
+    subscriber.sees("south", &["in south"]);
 
-        west.wait_for_journal();
-        west.kill();
+    west.wait_for_journal();
+    west.kill();
 
-        let health = || http::get(east.addresses.meta, "/readyz").body;
-        eventually("the node says which center it does not reach", || health().contains("data center west"));
-        let _one_more = publish(&south, "more in south");
-        subscriber.sees("south", &["in south", "more in south"]);
-        // An unreachable data center causes no push.
-        subscriber.hears_nothing();
+    let health = || http::get(east.addresses.meta, "/readyz").body;
+    eventually("the node says which center it does not reach", || {
+        health().contains("data center west")
+    });
+    let _one_more = publish(&south, "more in south");
+    subscriber.sees("south", &["in south", "more in south"]);
+    // An unreachable data center causes no push.
+    subscriber.hears_nothing();
 
-        west.restart();
-        let _again = publish(&west, "in west again");
-        // The restored publisher stays listed, here too, while `west` waits for its client to
-        // reconnect.
-        subscriber.sees("west", &["in west", "in west again"]);
-        eventually("all is well again", || health() == "ok");
-    }
-
-    fn whoever_looks_no_further_sees_its_own_center_and_a_center_can_be_taken_back(cores: usize) {
-        let [east, west] = ["east", "west"].map(|name| center(name, cores));
-        name(&east, "west", &[west.addresses.bolt]);
-        let _there = publish(&west, "in west");
-        let mut subscriber = Observer::at(&east);
-        subscriber.sees("west", &["in west"]);
-        let mut near = east.client();
-        near.register_ok(&Registration::new(SERVICE, "near").subscribe("dataCenter"));
-        assert_eq!(near.list().segment, "east");
-
-        let removed = http::post(east.addresses.meta, "/api/centers/remove?name=west", "");
-
-        assert_eq!(removed.json()["success"], true, "{}", removed.body);
-        let _more = publish(&west, "more in west");
-        let _here = publish(&east, "in east");
-        subscriber.sees("east", &["in east"]);
-        assert_eq!(near.list_of(&["in east"]).segment, "east");
-        subscriber.hears_nothing();
-        eventually("it is no client there any more", || !has_east(&west));
-    }
+    west.restart();
+    let _again = publish(&west, "in west again");
+    // The restored publisher stays listed, here too, while `west` waits for its client to
+    // reconnect.
+    subscriber.sees("west", &["in west", "in west again"]);
+    eventually("all is well again", || health() == "ok");
 }
+on_one_and_two_cores!(each_center_is_shown_and_one_that_is_lost_stays_as_it_was);
+
+fn whoever_looks_no_further_sees_its_own_center_and_a_center_can_be_taken_back(cores: usize) {
+    let [east, west] = ["east", "west"].map(|name| center(name, cores));
+    name(&east, "west", &[west.addresses.bolt]);
+    let _there = publish(&west, "in west");
+    let mut subscriber = Observer::at(&east);
+    subscriber.sees("west", &["in west"]);
+    let mut near = east.client();
+    near.register_ok(&Registration::new(SERVICE, "near").subscribe("dataCenter"));
+    assert_eq!(near.list().segment, "east");
+
+    let removed = http::post(east.addresses.meta, "/api/centers/remove?name=west", "");
+
+    assert_eq!(removed.json()["success"], true, "{}", removed.body);
+    let _more = publish(&west, "more in west");
+    let _here = publish(&east, "in east");
+    subscriber.sees("east", &["in east"]);
+    assert_eq!(near.list_of(&["in east"]).segment, "east");
+    subscriber.hears_nothing();
+    eventually("it is no client there any more", || !has_east(&west));
+}
+on_one_and_two_cores!(whoever_looks_no_further_sees_its_own_center_and_a_center_can_be_taken_back);
 
 /// Writes a bundle of one data center's certificate file and the other's node authority.
 fn bundle(own: &Certificates, name: &str, other: &Certificates) -> String {

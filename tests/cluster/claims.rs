@@ -22,42 +22,47 @@ fn listed(node: &Rollcall, data_id: &str, count: usize) -> Vec<Text> {
     strings
 }
 
-on_one_and_two_cores! {
-    fn a_close_never_buries_who_was_accepted_before_it(cores: usize) {
-        let node = Rollcall::start(cores);
-        let mut observer = observer_of(&node, "claims");
-        let mut living = Vec::new();
-        for number in 0..8 {
-            let name = format!("p{number}");
-            let mut first = node.client_on_core(0);
-            let mut second = node.client_on_core(cores - 1);
-            publish(&mut second, "claims", &name, "old");
-            second.close();
-            eventually("the close is heard", || node.metric("rollcall_connections") == 2 + number);
+fn a_close_never_buries_who_was_accepted_before_it(cores: usize) {
+    let node = Rollcall::start(cores);
+    let mut observer = observer_of(&node, "claims");
+    let mut living = Vec::new();
+    for number in 0..8 {
+        let name = format!("p{number}");
+        let mut first = node.client_on_core(0);
+        let mut second = node.client_on_core(cores - 1);
+        publish(&mut second, "claims", &name, "old");
+        second.close();
+        eventually("the close is heard", || {
+            node.metric("rollcall_connections") == 2 + number
+        });
 
-            publish(&mut first, "claims", &name, &format!("new {number}"));
-            living.push(first);
-        }
-
-        let all: Vec<Text> = (0..8)
-            .map(|number| format!("new {number}").into())
-            .collect();
-        observer.list_until(|list| list.strings() == all);
+        publish(&mut first, "claims", &name, &format!("new {number}"));
+        living.push(first);
     }
 
-    fn who_died_with_the_node_and_came_back_under_another_id_is_listed_once(cores: usize) {
-        let mut node = Rollcall::start(cores);
-        let mut provider = node.client();
-        publish(&mut provider, "site", "first life", "10.0.0.1:12200");
-        publish(&mut provider, "site", "stays away", "10.0.0.1:12201");
-        assert_eq!(listed(&node, "site", 2).len(), 2);
-
-        node.wait_for_journal();
-        node.kill();
-        node.restart();
-        let mut provider = node.client();
-        publish(&mut provider, "site", "second life", "10.0.0.1:12200");
-
-        assert_eq!(listed(&node, "site", 2), ["10.0.0.1:12200", "10.0.0.1:12201"]);
-    }
+    let all: Vec<Text> = (0..8)
+        .map(|number| format!("new {number}").into())
+        .collect();
+    observer.list_until(|list| list.strings() == all);
 }
+on_one_and_two_cores!(a_close_never_buries_who_was_accepted_before_it);
+
+fn who_died_with_the_node_and_came_back_under_another_id_is_listed_once(cores: usize) {
+    let mut node = Rollcall::start(cores);
+    let mut provider = node.client();
+    publish(&mut provider, "site", "first life", "10.0.0.1:12200");
+    publish(&mut provider, "site", "stays away", "10.0.0.1:12201");
+    assert_eq!(listed(&node, "site", 2).len(), 2);
+
+    node.wait_for_journal();
+    node.kill();
+    node.restart();
+    let mut provider = node.client();
+    publish(&mut provider, "site", "second life", "10.0.0.1:12200");
+
+    assert_eq!(
+        listed(&node, "site", 2),
+        ["10.0.0.1:12200", "10.0.0.1:12201"]
+    );
+}
+on_one_and_two_cores!(who_died_with_the_node_and_came_back_under_another_id_is_listed_once);

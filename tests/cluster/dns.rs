@@ -49,18 +49,17 @@ fn the_letters_of_a_question_come_back_as_they_were_written() {
     }
 }
 
-on_one_and_two_cores! {
-    fn a_raw_query_over_tcp_finds_a_provider_while_it_is_connected(cores: usize) {
-        let (node, dns) = DnsPort::start(Options::cores(cores));
-        let mut client = node.client();
-        publish(&mut client, "shop", &["10.0.0.1:80"]);
-        let records = || sorted_answers(&dns.ask_over_tcp("shop.rollcall", A));
+fn a_raw_query_over_tcp_finds_a_provider_while_it_is_connected(cores: usize) {
+    let (node, dns) = DnsPort::start(Options::cores(cores));
+    let mut client = node.client();
+    publish(&mut client, "shop", &["10.0.0.1:80"]);
+    let records = || sorted_answers(&dns.ask_over_tcp("shop.rollcall", A));
 
-        assert_eq!(records(), ["10.0.0.1"]);
-        client.close();
-        eventually("the response has no answer", || records().is_empty());
-    }
+    assert_eq!(records(), ["10.0.0.1"]);
+    client.close();
+    eventually("the response has no answer", || records().is_empty());
 }
+on_one_and_two_cores!(a_raw_query_over_tcp_finds_a_provider_while_it_is_connected);
 
 #[test]
 fn a_cluster_resolves_every_spelling_and_keeps_similar_names_apart() {

@@ -49,74 +49,143 @@ fn change(node: &Rollcall, number: usize) -> Json {
     lines().remove(number - 1)
 }
 
-on_one_and_two_cores! {
-    fn newcomers_are_answered_beside_held_connections(cores: usize) {
-        let node = Rollcall::start(cores);
-        let session = node.addresses.session;
+fn newcomers_are_answered_beside_held_connections(cores: usize) {
+    let node = Rollcall::start(cores);
+    let session = node.addresses.session;
 
-        let _held: Vec<_> = (0..HELD).map(|number| hold(session, number % 2 == 0)).collect();
+    let _held: Vec<_> = (0..HELD)
+        .map(|number| hold(session, number % 2 == 0))
+        .collect();
 
-        for path in ["/livez", "/readyz", "/metrics", "/health/check", "/api/servers/query?zone=DEFAULT_ZONE", "/digest/pushSwitch"] {
-            assert_eq!(get(session, path).status, 200, "{path}");
-        }
-    }
-
-    fn a_token_is_needed_from_this_host_too(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).set("admin.token", TOKEN));
-        let (meta, path) = (node.addresses.meta, "/stopPushDataSwitch/open");
-
-        let without = get(meta, path);
-        assert_eq!((without.status, without.header("www-authenticate")), (401, Some("Bearer")), "{without:?}");
-        assert_eq!(get(meta, "/digest/pushSwitch").json()["pushSwitch"], "open");
-        assert!(!cancels(&mut node.client()), "nor over Bolt");
-        assert_eq!(get_with(meta, path, &format!("Authorization: Bearer {TOKEN}\r\n")).status, 200);
-        assert_eq!(get(meta, "/digest/pushSwitch").json()["pushSwitch"], "closed");
-    }
-
-    fn loopback_may_be_trusted_beside_a_token(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).set("admin.token", TOKEN).set("admin.trust_loopback", true));
-
-        assert_eq!(get(node.addresses.meta, "/stopPushDataSwitch/open").status, 200);
-        assert!(cancels(&mut node.client()));
-    }
-
-    fn a_web_page_learns_and_changes_nothing(cores: usize) {
-        let node = Rollcall::start(cores);
-        let meta = node.addresses.meta;
-
-        let rebound = get_with(meta, "/digest/pushSwitch", "Host: evil.example:9615\r\n");
-        let page = get_with(meta, "/stopPushDataSwitch/open", "Host: localhost\r\nReferer: http://localhost:9615/\r\n");
-        let person = get_with(meta, "/stopPushDataSwitch/open", "Host: localhost\r\nUser-Agent: Mozilla/5.0\r\n");
-
-        assert_eq!((rebound.status, page.status, person.status), (421, 403, 403), "{rebound:?} {page:?} {person:?}");
-        assert_eq!(get(meta, "/digest/pushSwitch").json()["pushSwitch"], "open");
-        for reply in [rebound, page, get(meta, "/livez")] {
-            assert_eq!(reply.header("x-content-type-options"), Some("nosniff"), "{reply:?}");
-        }
-        eventually("each refusal has its line", || node.logged("HTTP request refused").len() >= 3);
-        let whys: Vec<_> = node.logged("HTTP request refused").iter().map(|line| line["why"].clone()).collect();
-        assert!(whys[0] != whys[1] && whys[1] == whys[2], "{whys:?}");
-    }
-
-    fn a_change_is_written_down_with_whom_it_met(cores: usize) {
-        let node = Rollcall::start(cores);
-        let mut client = node.client();
-        client.register_ok(&Registration::new("audited", "p").publish(Some(&["value".into()])));
-        let asked = format!(r#"{{"connectIds":["{}"]}}"#, client.address());
-
-        assert_eq!(post(node.addresses.session, "/api/clients/off", &asked).status, 200);
-        let line = change(&node, 1);
-        assert_eq!((&line["met"], &line["applied"], &line["right"]), (&1.into(), &true.into(), &"loopback".into()), "{line}");
-        assert!(line["asked"].as_str().is_some_and(|told| told.contains(&client.address().to_string())), "{line}");
-
-        node.put_config("audited", 2, "what-nobody-should-read");
-        let line = change(&node, 2).to_string();
-        assert!(line.contains("audited") && !line.contains("nobody-should-read"), "{line}");
-
-        let older = r#"{"dataId":"audited","group":"DEFAULT_GROUP","instanceId":"DEFAULT_INSTANCE_ID","version":1,"data":"x"}"#;
-        assert_eq!(post(node.addresses.meta, "/persistentData/put", older).json()["success"], false);
-        let line = change(&node, 3);
-        assert_eq!(line["applied"], false, "{line}");
-        assert!(line["why"].is_string(), "{line}");
+    for path in [
+        "/livez",
+        "/readyz",
+        "/metrics",
+        "/health/check",
+        "/api/servers/query?zone=DEFAULT_ZONE",
+        "/digest/pushSwitch",
+    ] {
+        assert_eq!(get(session, path).status, 200, "{path}");
     }
 }
+on_one_and_two_cores!(newcomers_are_answered_beside_held_connections);
+
+fn a_token_is_needed_from_this_host_too(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).set("admin.token", TOKEN));
+    let (meta, path) = (node.addresses.meta, "/stopPushDataSwitch/open");
+
+    let without = get(meta, path);
+    assert_eq!(
+        (without.status, without.header("www-authenticate")),
+        (401, Some("Bearer")),
+        "{without:?}"
+    );
+    assert_eq!(get(meta, "/digest/pushSwitch").json()["pushSwitch"], "open");
+    assert!(!cancels(&mut node.client()), "nor over Bolt");
+    assert_eq!(
+        get_with(meta, path, &format!("Authorization: Bearer {TOKEN}\r\n")).status,
+        200
+    );
+    assert_eq!(
+        get(meta, "/digest/pushSwitch").json()["pushSwitch"],
+        "closed"
+    );
+}
+on_one_and_two_cores!(a_token_is_needed_from_this_host_too);
+
+fn loopback_may_be_trusted_beside_a_token(cores: usize) {
+    let node = Rollcall::with(
+        Options::cores(cores)
+            .set("admin.token", TOKEN)
+            .set("admin.trust_loopback", true),
+    );
+
+    assert_eq!(
+        get(node.addresses.meta, "/stopPushDataSwitch/open").status,
+        200
+    );
+    assert!(cancels(&mut node.client()));
+}
+on_one_and_two_cores!(loopback_may_be_trusted_beside_a_token);
+
+fn a_web_page_learns_and_changes_nothing(cores: usize) {
+    let node = Rollcall::start(cores);
+    let meta = node.addresses.meta;
+
+    let rebound = get_with(meta, "/digest/pushSwitch", "Host: evil.example:9615\r\n");
+    let page = get_with(
+        meta,
+        "/stopPushDataSwitch/open",
+        "Host: localhost\r\nReferer: http://localhost:9615/\r\n",
+    );
+    let person = get_with(
+        meta,
+        "/stopPushDataSwitch/open",
+        "Host: localhost\r\nUser-Agent: Mozilla/5.0\r\n",
+    );
+
+    assert_eq!(
+        (rebound.status, page.status, person.status),
+        (421, 403, 403),
+        "{rebound:?} {page:?} {person:?}"
+    );
+    assert_eq!(get(meta, "/digest/pushSwitch").json()["pushSwitch"], "open");
+    for reply in [rebound, page, get(meta, "/livez")] {
+        assert_eq!(
+            reply.header("x-content-type-options"),
+            Some("nosniff"),
+            "{reply:?}"
+        );
+    }
+    eventually("each refusal has its line", || {
+        node.logged("HTTP request refused").len() >= 3
+    });
+    let whys: Vec<_> = node
+        .logged("HTTP request refused")
+        .iter()
+        .map(|line| line["why"].clone())
+        .collect();
+    assert!(whys[0] != whys[1] && whys[1] == whys[2], "{whys:?}");
+}
+on_one_and_two_cores!(a_web_page_learns_and_changes_nothing);
+
+fn a_change_is_written_down_with_whom_it_met(cores: usize) {
+    let node = Rollcall::start(cores);
+    let mut client = node.client();
+    client.register_ok(&Registration::new("audited", "p").publish(Some(&["value".into()])));
+    let asked = format!(r#"{{"connectIds":["{}"]}}"#, client.address());
+
+    assert_eq!(
+        post(node.addresses.session, "/api/clients/off", &asked).status,
+        200
+    );
+    let line = change(&node, 1);
+    assert_eq!(
+        (&line["met"], &line["applied"], &line["right"]),
+        (&1.into(), &true.into(), &"loopback".into()),
+        "{line}"
+    );
+    assert!(
+        line["asked"]
+            .as_str()
+            .is_some_and(|told| told.contains(&client.address().to_string())),
+        "{line}"
+    );
+
+    node.put_config("audited", 2, "what-nobody-should-read");
+    let line = change(&node, 2).to_string();
+    assert!(
+        line.contains("audited") && !line.contains("nobody-should-read"),
+        "{line}"
+    );
+
+    let older = r#"{"dataId":"audited","group":"DEFAULT_GROUP","instanceId":"DEFAULT_INSTANCE_ID","version":1,"data":"x"}"#;
+    assert_eq!(
+        post(node.addresses.meta, "/persistentData/put", older).json()["success"],
+        false
+    );
+    let line = change(&node, 3);
+    assert_eq!(line["applied"], false, "{line}");
+    assert!(line["why"].is_string(), "{line}");
+}
+on_one_and_two_cores!(a_change_is_written_down_with_whom_it_met);

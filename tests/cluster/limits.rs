@@ -48,28 +48,45 @@ fn burst(mut client: RawClient, place: usize) -> Duration {
     took
 }
 
-on_one_and_two_cores! {
-    fn a_burst_of_registrations_is_answered_within_a_second_and_none_is_refused(cores: usize) {
-        let node = Rollcall::start(cores);
-        let clients: Vec<_> = (0..CONNECTIONS).map(|_| node.client()).collect();
+fn a_burst_of_registrations_is_answered_within_a_second_and_none_is_refused(cores: usize) {
+    let node = Rollcall::start(cores);
+    let clients: Vec<_> = (0..CONNECTIONS).map(|_| node.client()).collect();
 
-        let bursts: Vec<_> = clients.into_iter().enumerate().map(|(place, client)| std::thread::spawn(move || burst(client, place))).collect();
-        let times: Vec<_> = bursts.into_iter().map(|burst| burst.join().expect("none was refused")).collect();
+    let bursts: Vec<_> = clients
+        .into_iter()
+        .enumerate()
+        .map(|(place, client)| std::thread::spawn(move || burst(client, place)))
+        .collect();
+    let times: Vec<_> = bursts
+        .into_iter()
+        .map(|burst| burst.join().expect("none was refused"))
+        .collect();
 
-        let worst = times.into_iter().max().expect("there are some");
-        // The one-second target applies to an optimized build.
-        let limit = if cfg!(debug_assertions) { CLOSE_TIMEOUT } else { Duration::from_secs(1) };
-        timing::report(&format!("{CONNECTIONS} bursts of {BURST} are answered, {cores} cores"), worst, limit);
+    let worst = times.into_iter().max().expect("there are some");
+    // The one-second target applies to an optimized build.
+    let limit = if cfg!(debug_assertions) {
+        CLOSE_TIMEOUT
+    } else {
+        Duration::from_secs(1)
+    };
+    timing::report(
+        &format!("{CONNECTIONS} bursts of {BURST} are answered, {cores} cores"),
+        worst,
+        limit,
+    );
+}
+on_one_and_two_cores!(a_burst_of_registrations_is_answered_within_a_second_and_none_is_refused);
+
+fn a_storm_of_changes_ends_with_the_newest_at_every_subscriber(cores: usize) {
+    let node = Rollcall::start(cores);
+    let mut subscribers: Vec<_> = (0..20).map(|_| node.client()).collect();
+    for (number, subscriber) in subscribers.iter_mut().enumerate() {
+        subscriber
+            .register_ok(&Registration::new("storm", &format!("s{number}")).subscribe("zone"));
+        subscriber.list();
     }
-
-    fn a_storm_of_changes_ends_with_the_newest_at_every_subscriber(cores: usize) {
-        let node = Rollcall::start(cores);
-        let mut subscribers: Vec<_> = (0..20).map(|_| node.client()).collect();
-        for (number, subscriber) in subscribers.iter_mut().enumerate() {
-            subscriber.register_ok(&Registration::new("storm", &format!("s{number}")).subscribe("zone"));
-            subscriber.list();
-        }
-        let publishers: Vec<_> = (0..8).map(|place| {
+    let publishers: Vec<_> = (0..8)
+        .map(|place| {
             let mut publisher = node.client();
             std::thread::spawn(move || {
                 let service = Registration::new("storm", &format!("p{place}"));
@@ -79,86 +96,111 @@ on_one_and_two_cores! {
                 }
                 publisher
             })
-        }).collect();
-        let _publishers: Vec<_> = publishers.into_iter().map(|publisher| publisher.join().expect("all answered")).collect();
+        })
+        .collect();
+    let _publishers: Vec<_> = publishers
+        .into_iter()
+        .map(|publisher| publisher.join().expect("all answered"))
+        .collect();
 
-        let newest: Vec<_> = (0..8).map(|place| Text::from(format!("publisher {place} round 50"))).collect();
-        for subscriber in &mut subscribers {
-            let mut version = 1;
-            loop {
-                let list = subscriber.list();
-                assert!(list.version > version, "{} after {version}", list.version);
-                version = list.version;
-                if list.strings() == newest {
-                    break;
-                }
+    let newest: Vec<_> = (0..8)
+        .map(|place| Text::from(format!("publisher {place} round 50")))
+        .collect();
+    for subscriber in &mut subscribers {
+        let mut version = 1;
+        loop {
+            let list = subscriber.list();
+            assert!(list.version > version, "{} after {version}", list.version);
+            version = list.version;
+            if list.strings() == newest {
+                break;
             }
-        }
-    }
-
-    fn a_connection_beyond_the_limit_is_refused_and_the_others_stay(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).set("session.connections_max", 4));
-        let mut clients: Vec<_> = (0..4).map(|_| node.client()).collect();
-        clients.iter_mut().for_each(|client| drop(client.heartbeat()));
-
-        match RawClient::try_connect(node.addresses.bolt) {
-            Ok(mut fifth) => assert!(fifth.until_closed(CLOSE_TIMEOUT).is_empty()),
-            Err(error) => assert_eq!(error.kind(), ErrorKind::ConnectionReset),
-        }
-
-        clients.iter_mut().for_each(|client| drop(client.heartbeat()));
-        clients.pop().expect("four").close();
-        eventually("the place of the one that left is free", || {
-            RawClient::try_connect(node.addresses.bolt).is_ok_and(|mut next| {
-                let _ = next.try_send_bytes(&Frame::heartbeat(1).encode());
-                next.next_frame().is_some()
-            })
-        });
-    }
-
-    fn a_client_that_has_sent_nothing_gets_time_to_set_up_before_it_is_refused(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).set("session.connections_max", 1));
-        let mut admitted = node.client();
-        admitted.heartbeat();
-
-        for _ in 0..2 {
-            let started = Instant::now();
-            if let Ok(mut silent) = RawClient::try_connect(node.addresses.bolt) {
-                assert!(silent.until_closed(CLOSE_TIMEOUT).is_empty());
-            }
-            // A busy host can only make this longer.
-            assert!(started.elapsed() > Duration::from_millis(500), "{:?}", started.elapsed());
-        }
-    }
-
-    fn a_name_beyond_the_limit_is_refused_with_the_limit(cores: usize) {
-        let node = Rollcall::start(cores);
-        let mut client = node.client();
-        let long = "x".repeat(5_000);
-
-        let answer = client.register(&Registration::new(&long, "p").publish(Some(&["value".into()])));
-
-        assert!(answer.success && answer.refused, "{answer:?}");
-        let message = answer.message.expect("words").to_string();
-        assert!(message.contains("1024"), "{message}");
-        client.heartbeat();
-    }
-
-    fn connections_spread_over_the_cores(cores: usize) {
-        let node = Rollcall::start(cores);
-        let mut clients: Vec<_> = (0..300).map(|_| node.client()).collect();
-        clients.iter_mut().for_each(|client| drop(client.heartbeat()));
-
-        let connections = node.addresses.connections("");
-
-        assert!(connections.len() >= clients.len());
-        for core in 0..cores {
-            let share = connections.iter().filter(|facts| facts["core"] == core).count() * 100 / connections.len();
-            let fair = if cores == 1 { 100..=100 } else { 35..=65 };
-            assert!(fair.contains(&share), "core {core} has {share} %");
         }
     }
 }
+on_one_and_two_cores!(a_storm_of_changes_ends_with_the_newest_at_every_subscriber);
+
+fn a_connection_beyond_the_limit_is_refused_and_the_others_stay(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).set("session.connections_max", 4));
+    let mut clients: Vec<_> = (0..4).map(|_| node.client()).collect();
+    clients
+        .iter_mut()
+        .for_each(|client| drop(client.heartbeat()));
+
+    match RawClient::try_connect(node.addresses.bolt) {
+        Ok(mut fifth) => assert!(fifth.until_closed(CLOSE_TIMEOUT).is_empty()),
+        Err(error) => assert_eq!(error.kind(), ErrorKind::ConnectionReset),
+    }
+
+    clients
+        .iter_mut()
+        .for_each(|client| drop(client.heartbeat()));
+    clients.pop().expect("four").close();
+    eventually("the place of the one that left is free", || {
+        RawClient::try_connect(node.addresses.bolt).is_ok_and(|mut next| {
+            let _ = next.try_send_bytes(&Frame::heartbeat(1).encode());
+            next.next_frame().is_some()
+        })
+    });
+}
+on_one_and_two_cores!(a_connection_beyond_the_limit_is_refused_and_the_others_stay);
+
+fn a_client_that_has_sent_nothing_gets_time_to_set_up_before_it_is_refused(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).set("session.connections_max", 1));
+    let mut admitted = node.client();
+    admitted.heartbeat();
+
+    for _ in 0..2 {
+        let started = Instant::now();
+        if let Ok(mut silent) = RawClient::try_connect(node.addresses.bolt) {
+            assert!(silent.until_closed(CLOSE_TIMEOUT).is_empty());
+        }
+        // A busy host can only make this longer.
+        assert!(
+            started.elapsed() > Duration::from_millis(500),
+            "{:?}",
+            started.elapsed()
+        );
+    }
+}
+on_one_and_two_cores!(a_client_that_has_sent_nothing_gets_time_to_set_up_before_it_is_refused);
+
+fn a_name_beyond_the_limit_is_refused_with_the_limit(cores: usize) {
+    let node = Rollcall::start(cores);
+    let mut client = node.client();
+    let long = "x".repeat(5_000);
+
+    let answer = client.register(&Registration::new(&long, "p").publish(Some(&["value".into()])));
+
+    assert!(answer.success && answer.refused, "{answer:?}");
+    let message = answer.message.expect("words").to_string();
+    assert!(message.contains("1024"), "{message}");
+    client.heartbeat();
+}
+on_one_and_two_cores!(a_name_beyond_the_limit_is_refused_with_the_limit);
+
+fn connections_spread_over_the_cores(cores: usize) {
+    let node = Rollcall::start(cores);
+    let mut clients: Vec<_> = (0..300).map(|_| node.client()).collect();
+    clients
+        .iter_mut()
+        .for_each(|client| drop(client.heartbeat()));
+
+    let connections = node.addresses.connections("");
+
+    assert!(connections.len() >= clients.len());
+    for core in 0..cores {
+        let share = connections
+            .iter()
+            .filter(|facts| facts["core"] == core)
+            .count()
+            * 100
+            / connections.len();
+        let fair = if cores == 1 { 100..=100 } else { 35..=65 };
+        assert!(fair.contains(&share), "core {core} has {share} %");
+    }
+}
+on_one_and_two_cores!(connections_spread_over_the_cores);
 
 fn registration(port: u16) -> Json {
     let instance = json!({"ip": "10.0.0.1", "port": port});

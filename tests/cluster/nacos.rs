@@ -34,107 +34,134 @@ fn node(cores: usize) -> Rollcall {
     Rollcall::with(Options::cores(cores).with_nacos())
 }
 
-on_one_and_two_cores! {
-    fn an_instance_lives_by_its_beats_and_is_off_when_an_operator_says_so(cores: usize) {
-        let node = node(cores);
-        let ask = |method: &str, what: &str| {
-            let path = format!("/nacos/v1/ns/instance{what}serviceName=DEFAULT_GROUP%40%40shop&ip=10.0.0.1&port=80");
-            http::request(node.nacos(), method, &path, None)
-        };
-        let healthy = |word: &str| {
-            let hosts = ask("GET", &format!("/list?healthyOnly={word}&")).json()["hosts"].take();
-            hosts.as_array().expect("a list").len()
-        };
-        let beat = || ask("PUT", "/beat?").json()["code"].take();
-        let timeouts = "metadata=preserved.heart.beat.timeout%3D2000%2Cpreserved.ip.delete.timeout%3D8000";
-        assert_eq!(beat(), UNKNOWN);
+fn an_instance_lives_by_its_beats_and_is_off_when_an_operator_says_so(cores: usize) {
+    let node = node(cores);
+    let ask = |method: &str, what: &str| {
+        let path = format!(
+            "/nacos/v1/ns/instance{what}serviceName=DEFAULT_GROUP%40%40shop&ip=10.0.0.1&port=80"
+        );
+        http::request(node.nacos(), method, &path, None)
+    };
+    let healthy = |word: &str| {
+        let hosts = ask("GET", &format!("/list?healthyOnly={word}&")).json()["hosts"].take();
+        hosts.as_array().expect("a list").len()
+    };
+    let beat = || ask("PUT", "/beat?").json()["code"].take();
+    let timeouts =
+        "metadata=preserved.heart.beat.timeout%3D2000%2Cpreserved.ip.delete.timeout%3D8000";
+    assert_eq!(beat(), UNKNOWN);
 
-        // A delayed test can miss the two seconds of health that each request gives.
-        eventually("it is registered as healthy", || {
-            assert_eq!(ask("POST", &format!("?{timeouts}&")).body, "ok");
-            (healthy("true"), healthy("false")) == (1, 1)
-        });
+    // A delayed test can miss the two seconds of health that each request gives.
+    eventually("it is registered as healthy", || {
+        assert_eq!(ask("POST", &format!("?{timeouts}&")).body, "ok");
+        (healthy("true"), healthy("false")) == (1, 1)
+    });
 
-        cpu::release();
-        eventually("it is unhealthy", || healthy("true") == 0);
-        assert_eq!(healthy("false"), 1);
-        eventually("it is healthy again", || {
-            assert_eq!(beat(), HEARD);
-            healthy("true") == 1
-        });
-        assert_eq!(ask("PUT", "?enabled=false&").body, "ok");
-        eventually("it is off", || healthy("false") == 0);
-        assert_eq!((beat(), healthy("false")), (HEARD.into(), 0));
-        assert_eq!(ask("PUT", "?enabled=true&").body, "ok");
-        eventually("it is on", || healthy("false") == 1);
-        eventually("it is gone", || healthy("false") == 0);
-        assert_eq!(beat(), UNKNOWN);
-        assert_eq!(ask("PUT", "?weight=2&").status, 404);
-    }
-
-    fn later_http_apis_do_the_same_and_wrap_their_answers(cores: usize) {
-        let node = node(cores);
-        let ask = |method: &str, path: &str, more: &str| {
-            let path = format!("/nacos/{path}?serviceName=shop&groupName=G&{more}");
-            http::request(node.nacos(), method, &path, None).json()
-        };
-        let (two, three) = ("v2/ns/instance", "v3/client/ns/instance");
-        let list = format!("{three}/list");
-        let instance = "ip=10.0.0.1&port=80";
-        let beat = format!("{instance}&heartBeat=true");
-        assert_eq!(ask("POST", three, &beat)["code"], NO_INSTANCE);
-        assert_eq!(ask("GET", two, instance)["code"], NO_INSTANCE);
-
-        let registered = ask("POST", two, &format!("{instance}&metadata=%7B%22a%22%3A%22b%22%7D"));
-
-        assert_eq!(registered, json!({"code": 0, "message": "success", "data": "ok"}));
-        eventually("it is there", || ask("GET", &list, "")["data"][0]["port"] == 80);
-        assert_eq!(ask("POST", three, &beat)["data"], "ok");
-        let found = ask("GET", two, instance)["data"].take();
-        assert_eq!((&found["serviceName"], &found["metadata"]["a"]), (&json!("G@@shop"), &json!("b")));
-        let of_two = ask("GET", &format!("{two}/list"), "clusterName=EAST")["data"].take();
-        assert_eq!((&of_two["name"], &of_two["hosts"]), (&json!("G@@shop"), &json!([])));
-        let services = ask("GET", "v2/ns/service/list", "")["data"].take();
-        assert_eq!(services, json!({"count": 1, "services": ["shop"]}));
-        let refused = || node.metric("rollcall_nacos_requests_refused_total");
-        let before = refused();
-        assert_eq!(ask("POST", two, "ip=10.0.0.1")["code"], INVALID);
-        assert_eq!(refused(), before + 1);
-        assert_eq!(ask("DELETE", three, instance)["code"], 0);
-        eventually("it is gone", || ask("GET", &list, "")["data"] == json!([]));
-    }
-
-    fn a_persistent_instance_needs_no_client_and_is_unhealthy_when_nobody_listens(cores: usize) {
-        let mut node = node(cores);
-        let provider = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let port = provider.local_addr().expect("it is bound").port();
-        let ask = |node: &Rollcall, method: &str, what: &str| {
-            let instance = format!("serviceName=shop&ip=127.0.0.1&port={port}&ephemeral=false");
-            http::request(node.nacos(), method, &format!("/nacos/v1/ns/instance{what}&{instance}"), None)
-        };
-        let host = |node: &Rollcall| {
-            let list = ask(node, "GET", "/list?").json();
-            list.pointer("/hosts/0").cloned().unwrap_or_default()
-        };
-        assert_eq!(ask(&node, "PUT", "?weight=2").status, 404);
-
-        assert_eq!(ask(&node, "POST", "?metadata=a%3Db").body, "ok");
-
-        eventually("it is there", || host(&node)["metadata"]["a"] == "b");
-        assert_eq!(ask(&node, "PUT", "?weight=2").body, "ok");
-        eventually("it has changed", || host(&node)["weight"] == 2.0);
-        node.wait_for_journal();
-        node.kill();
-        node.restart();
-        let back = host(&node);
-        assert_eq!((&back["ephemeral"], &back["healthy"], &back["weight"]), (&json!(false), &json!(true), &json!(2.0)));
-        drop(provider);
-        cpu::release();
-        eventually("nobody answers", || host(&node)["healthy"] == false);
-        assert_eq!(ask(&node, "DELETE", "?").body, "ok");
-        eventually("it is gone", || host(&node).is_null());
-    }
+    cpu::release();
+    eventually("it is unhealthy", || healthy("true") == 0);
+    assert_eq!(healthy("false"), 1);
+    eventually("it is healthy again", || {
+        assert_eq!(beat(), HEARD);
+        healthy("true") == 1
+    });
+    assert_eq!(ask("PUT", "?enabled=false&").body, "ok");
+    eventually("it is off", || healthy("false") == 0);
+    assert_eq!((beat(), healthy("false")), (HEARD.into(), 0));
+    assert_eq!(ask("PUT", "?enabled=true&").body, "ok");
+    eventually("it is on", || healthy("false") == 1);
+    eventually("it is gone", || healthy("false") == 0);
+    assert_eq!(beat(), UNKNOWN);
+    assert_eq!(ask("PUT", "?weight=2&").status, 404);
 }
+on_one_and_two_cores!(an_instance_lives_by_its_beats_and_is_off_when_an_operator_says_so);
+
+fn later_http_apis_do_the_same_and_wrap_their_answers(cores: usize) {
+    let node = node(cores);
+    let ask = |method: &str, path: &str, more: &str| {
+        let path = format!("/nacos/{path}?serviceName=shop&groupName=G&{more}");
+        http::request(node.nacos(), method, &path, None).json()
+    };
+    let (two, three) = ("v2/ns/instance", "v3/client/ns/instance");
+    let list = format!("{three}/list");
+    let instance = "ip=10.0.0.1&port=80";
+    let beat = format!("{instance}&heartBeat=true");
+    assert_eq!(ask("POST", three, &beat)["code"], NO_INSTANCE);
+    assert_eq!(ask("GET", two, instance)["code"], NO_INSTANCE);
+
+    let registered = ask(
+        "POST",
+        two,
+        &format!("{instance}&metadata=%7B%22a%22%3A%22b%22%7D"),
+    );
+
+    assert_eq!(
+        registered,
+        json!({"code": 0, "message": "success", "data": "ok"})
+    );
+    eventually("it is there", || {
+        ask("GET", &list, "")["data"][0]["port"] == 80
+    });
+    assert_eq!(ask("POST", three, &beat)["data"], "ok");
+    let found = ask("GET", two, instance)["data"].take();
+    assert_eq!(
+        (&found["serviceName"], &found["metadata"]["a"]),
+        (&json!("G@@shop"), &json!("b"))
+    );
+    let of_two = ask("GET", &format!("{two}/list"), "clusterName=EAST")["data"].take();
+    assert_eq!(
+        (&of_two["name"], &of_two["hosts"]),
+        (&json!("G@@shop"), &json!([]))
+    );
+    let services = ask("GET", "v2/ns/service/list", "")["data"].take();
+    assert_eq!(services, json!({"count": 1, "services": ["shop"]}));
+    let refused = || node.metric("rollcall_nacos_requests_refused_total");
+    let before = refused();
+    assert_eq!(ask("POST", two, "ip=10.0.0.1")["code"], INVALID);
+    assert_eq!(refused(), before + 1);
+    assert_eq!(ask("DELETE", three, instance)["code"], 0);
+    eventually("it is gone", || ask("GET", &list, "")["data"] == json!([]));
+}
+on_one_and_two_cores!(later_http_apis_do_the_same_and_wrap_their_answers);
+
+fn a_persistent_instance_needs_no_client_and_is_unhealthy_when_nobody_listens(cores: usize) {
+    let mut node = node(cores);
+    let provider = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = provider.local_addr().expect("it is bound").port();
+    let ask = |node: &Rollcall, method: &str, what: &str| {
+        let instance = format!("serviceName=shop&ip=127.0.0.1&port={port}&ephemeral=false");
+        http::request(
+            node.nacos(),
+            method,
+            &format!("/nacos/v1/ns/instance{what}&{instance}"),
+            None,
+        )
+    };
+    let host = |node: &Rollcall| {
+        let list = ask(node, "GET", "/list?").json();
+        list.pointer("/hosts/0").cloned().unwrap_or_default()
+    };
+    assert_eq!(ask(&node, "PUT", "?weight=2").status, 404);
+
+    assert_eq!(ask(&node, "POST", "?metadata=a%3Db").body, "ok");
+
+    eventually("it is there", || host(&node)["metadata"]["a"] == "b");
+    assert_eq!(ask(&node, "PUT", "?weight=2").body, "ok");
+    eventually("it has changed", || host(&node)["weight"] == 2.0);
+    node.wait_for_journal();
+    node.kill();
+    node.restart();
+    let back = host(&node);
+    assert_eq!(
+        (&back["ephemeral"], &back["healthy"], &back["weight"]),
+        (&json!(false), &json!(true), &json!(2.0))
+    );
+    drop(provider);
+    cpu::release();
+    eventually("nobody answers", || host(&node)["healthy"] == false);
+    assert_eq!(ask(&node, "DELETE", "?").body, "ok");
+    eventually("it is gone", || host(&node).is_null());
+}
+on_one_and_two_cores!(a_persistent_instance_needs_no_client_and_is_unhealthy_when_nobody_listens);
 
 /// Sends requests to these nodes in turn, as HTTP clients do.
 #[derive(Clone)]

@@ -199,52 +199,61 @@ impl Providers {
     }
 }
 
-on_one_and_two_cores! {
-    fn every_consumer_obeys_an_override_of_every_protocols_instance(cores: usize) {
-        let (node, dns) = node_with_dns(cores);
-        let mut consumers = Consumers::of(&node, dns);
-        let _providers = Providers::register(&node);
-        let all = [A, B, C, D];
-        consumers.receive(&all);
+fn every_consumer_obeys_an_override_of_every_protocols_instance(cores: usize) {
+    let (node, dns) = node_with_dns(cores);
+    let mut consumers = Consumers::of(&node, dns);
+    let _providers = Providers::register(&node);
+    let all = [A, B, C, D];
+    consumers.receive(&all);
 
-        for (index, address) in all.into_iter().enumerate() {
-            change(&node, "shop", address, "enabled=false");
-            if index > 0 {
-                change(&node, "shop", all[index - 1], "enabled=true");
-            }
-
-            let others: Vec<_> = all.into_iter().filter(|&it| it != address).collect();
-            consumers.receive(&others);
+    for (index, address) in all.into_iter().enumerate() {
+        change(&node, "shop", address, "enabled=false");
+        if index > 0 {
+            change(&node, "shop", all[index - 1], "enabled=true");
         }
 
-        change(&node, "shop", D, "enabled=true&weight=3&metadata=track%3Dcanary");
-        consumers.receive(&[A, B, C, "10.0.0.4:80?weight=3&track=canary"]);
-        eventually("each change is audited", || audited(&node).len() == 8);
+        let others: Vec<_> = all.into_iter().filter(|&it| it != address).collect();
+        consumers.receive(&others);
     }
 
-    fn a_deregistration_on_any_protocol_ends_the_override_and_a_reconnect_does_not(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).with_nacos());
-        let providers = Providers::register(&node);
-        for address in [A, B, C, D] {
-            change(&node, "shop", address, "weight=2");
-        }
-        let reweighted = [A, B, C, D].map(|it| format!("{it}?weight=2"));
-        let reweighted = reweighted.each_ref().map(String::as_str);
-
-        drop((providers.bolt, providers.grpc));
-        wait_for_list(&node, "shop", &reweighted[2..]);
-        let providers = Providers::register(&node);
-        wait_for_list(&node, "shop", &reweighted);
-
-        providers.deregister(&node);
-        eventually("the overrides have ended", || stored_overrides(&node) == 0);
-        eventually("each end is audited", || {
-            audited(&node).iter().filter(|it| it.contains("deregistered")).count() == 4
-        });
-        let _providers = Providers::register(&node);
-        wait_for_list(&node, "shop", &[A, B, C, D]);
-    }
+    change(
+        &node,
+        "shop",
+        D,
+        "enabled=true&weight=3&metadata=track%3Dcanary",
+    );
+    consumers.receive(&[A, B, C, "10.0.0.4:80?weight=3&track=canary"]);
+    eventually("each change is audited", || audited(&node).len() == 8);
 }
+on_one_and_two_cores!(every_consumer_obeys_an_override_of_every_protocols_instance);
+
+fn a_deregistration_on_any_protocol_ends_the_override_and_a_reconnect_does_not(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).with_nacos());
+    let providers = Providers::register(&node);
+    for address in [A, B, C, D] {
+        change(&node, "shop", address, "weight=2");
+    }
+    let reweighted = [A, B, C, D].map(|it| format!("{it}?weight=2"));
+    let reweighted = reweighted.each_ref().map(String::as_str);
+
+    drop((providers.bolt, providers.grpc));
+    wait_for_list(&node, "shop", &reweighted[2..]);
+    let providers = Providers::register(&node);
+    wait_for_list(&node, "shop", &reweighted);
+
+    providers.deregister(&node);
+    eventually("the overrides have ended", || stored_overrides(&node) == 0);
+    eventually("each end is audited", || {
+        audited(&node)
+            .iter()
+            .filter(|it| it.contains("deregistered"))
+            .count()
+            == 4
+    });
+    let _providers = Providers::register(&node);
+    wait_for_list(&node, "shop", &[A, B, C, D]);
+}
+on_one_and_two_cores!(a_deregistration_on_any_protocol_ends_the_override_and_a_reconnect_does_not);
 
 #[test]
 fn text_consumers_get_unhealthy_instances_only_at_the_protect_threshold() {

@@ -14,40 +14,40 @@ fn put(node: SocketAddr, provider: &str, more: &str) -> http::Reply {
     http::request(node, "PUT", &format!("{SHOP}/{provider}?{more}"), None)
 }
 
-on_one_and_two_cores! {
-    fn http_clients_and_raw_bolt_clients_see_each_other(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).with_nacos());
-        let mut bolt = node.client();
-        bolt.register_ok(&Registration::new("shop", "s").subscribe("dataCenter"));
-        let mut stream = SseStream::subscribe(node.addresses.session, SHOP);
-        assert_eq!(stream.next(), [""; 0]);
+fn http_clients_and_raw_bolt_clients_see_each_other(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).with_nacos());
+    let mut bolt = node.client();
+    bolt.register_ok(&Registration::new("shop", "s").subscribe("dataCenter"));
+    let mut stream = SseStream::subscribe(node.addresses.session, SHOP);
+    assert_eq!(stream.next(), [""; 0]);
 
-        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=600").status, 200);
+    assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=600").status, 200);
 
-        bolt.list_of(&["10.0.0.1:80"]);
-        assert_eq!(stream.next(), ["10.0.0.1:80"]);
-        bolt.register_ok(&Registration::new("shop", "p").publish(Some(&["10.0.0.2:80".into()])));
-        assert_eq!(stream.next(), ["10.0.0.1:80", "10.0.0.2:80"]);
-        let gone = http::request(node.nacos(), "DELETE", &format!("{SHOP}/10.0.0.1:80"), None);
-        assert_eq!(gone.status, 200);
-        bolt.list_of(&["10.0.0.2:80"]);
-    }
-
-    fn who_says_no_more_that_it_lives_is_gone_when_its_time_is_over(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).with_nacos());
-        let mut stream = SseStream::subscribe(node.nacos(), SHOP);
-        stream.next();
-
-        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=600").status, 200);
-        assert_eq!(stream.next(), ["10.0.0.1:80"]);
-        // The short time starts only now, or the arrival and the removal could merge into one push.
-        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=1").status, 200);
-
-        assert_eq!(stream.next(), [""; 0]);
-        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=0").status, 400);
-        assert_eq!(put(node.nacos(), "a/b", "").status, 404);
-    }
+    bolt.list_of(&["10.0.0.1:80"]);
+    assert_eq!(stream.next(), ["10.0.0.1:80"]);
+    bolt.register_ok(&Registration::new("shop", "p").publish(Some(&["10.0.0.2:80".into()])));
+    assert_eq!(stream.next(), ["10.0.0.1:80", "10.0.0.2:80"]);
+    let gone = http::request(node.nacos(), "DELETE", &format!("{SHOP}/10.0.0.1:80"), None);
+    assert_eq!(gone.status, 200);
+    bolt.list_of(&["10.0.0.2:80"]);
 }
+on_one_and_two_cores!(http_clients_and_raw_bolt_clients_see_each_other);
+
+fn who_says_no_more_that_it_lives_is_gone_when_its_time_is_over(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).with_nacos());
+    let mut stream = SseStream::subscribe(node.nacos(), SHOP);
+    stream.next();
+
+    assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=600").status, 200);
+    assert_eq!(stream.next(), ["10.0.0.1:80"]);
+    // The short time starts only now, or the arrival and the removal could merge into one push.
+    assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=1").status, 200);
+
+    assert_eq!(stream.next(), [""; 0]);
+    assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=0").status, 400);
+    assert_eq!(put(node.nacos(), "a/b", "").status, 404);
+}
+on_one_and_two_cores!(who_says_no_more_that_it_lives_is_gone_when_its_time_is_over);
 
 fn rollcall(node: &Rollcall, words: &[&str]) -> Command {
     let mut command = Command::new(binary());

@@ -60,39 +60,42 @@ fn assert_operators_are_obeyed(node: &Rollcall) {
     assert_eq!(node.metric("rollcall_operators_lost"), 0);
 }
 
-on_one_and_two_cores! {
-    fn an_orderly_stop_of_the_build_before_is_gone_on_with(cores: usize) {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        copy(&golden("stopped"), folder.path());
-        let recorded = recorded("stopped");
+fn an_orderly_stop_of_the_build_before_is_gone_on_with(cores: usize) {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    copy(&golden("stopped"), folder.path());
+    let recorded = recorded("stopped");
 
-        let node = Rollcall::on(Options::cores(cores), folder.path());
+    let node = Rollcall::on(Options::cores(cores), folder.path());
 
-        assert_eq!(shown(&node, recorded.keys().cloned().collect()), recorded);
-        assert_operators_are_obeyed(&node);
-        assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
-        assert_eq!(node.metric("rollcall_journal_gaps"), 0);
-    }
-
-    fn a_kill_of_the_build_before_on_another_machine_costs_nobody(cores: usize) {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        copy(&golden("killed"), folder.path());
-        let recorded = recorded("killed");
-
-        let node = Rollcall::on(Options::cores(cores), folder.path());
-        cpu::release();
-
-        // Except on the machine that made the recording, the lists are held for a while and then
-        // pushed with new versions.
-        let shown = shown(&node, recorded.keys().cloned().collect());
-        for (service, list) in recorded {
-            assert_eq!(shown[&service]["strings"], list["strings"], "{service}");
-            assert!(shown[&service]["version"].as_i64() >= list["version"].as_i64(), "{service}");
-        }
-        assert_operators_are_obeyed(&node);
-        assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
-    }
+    assert_eq!(shown(&node, recorded.keys().cloned().collect()), recorded);
+    assert_operators_are_obeyed(&node);
+    assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
+    assert_eq!(node.metric("rollcall_journal_gaps"), 0);
 }
+on_one_and_two_cores!(an_orderly_stop_of_the_build_before_is_gone_on_with);
+
+fn a_kill_of_the_build_before_on_another_machine_costs_nobody(cores: usize) {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    copy(&golden("killed"), folder.path());
+    let recorded = recorded("killed");
+
+    let node = Rollcall::on(Options::cores(cores), folder.path());
+    cpu::release();
+
+    // Except on the machine that made the recording, the lists are held for a while and then
+    // pushed with new versions.
+    let shown = shown(&node, recorded.keys().cloned().collect());
+    for (service, list) in recorded {
+        assert_eq!(shown[&service]["strings"], list["strings"], "{service}");
+        assert!(
+            shown[&service]["version"].as_i64() >= list["version"].as_i64(),
+            "{service}"
+        );
+    }
+    assert_operators_are_obeyed(&node);
+    assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
+}
+on_one_and_two_cores!(a_kill_of_the_build_before_on_another_machine_costs_nobody);
 
 /// The recordings come from builds that assigned services to cores with a hash ring. They were made
 /// with three cores and with two.

@@ -154,143 +154,183 @@ fn until<T>(events: &Receiver<Event>, mut wanted: impl FnMut(Event) -> Option<T>
     }
 }
 
-on_one_and_two_cores! {
-    fn whoever_comes_and_goes_is_seen(cores: usize) {
-        let node = Rollcall::start(cores);
-        for client in Rust::both(&at(&node)) {
-            let mut list = client.subscribe(SERVICE);
-            assert_eq!(list.change(), Change::default());
+fn whoever_comes_and_goes_is_seen(cores: usize) {
+    let node = Rollcall::start(cores);
+    for client in Rust::both(&at(&node)) {
+        let mut list = client.subscribe(SERVICE);
+        assert_eq!(list.change(), Change::default());
 
-            let publisher = client.publish(SERVICE, &["10.0.0.1:80", "10.0.0.1:81"]).expect("taken");
-            let change = list.change();
-            assert_eq!((change.list.len(), change.came.len(), change.went.len()), (2, 2, 0));
-            publisher.republish(&["10.0.0.1:81", "10.0.0.1:82"]);
-            let change = list.change();
-            assert_eq!((&*change.came[0], &*change.went[0]), ("10.0.0.1:82", "10.0.0.1:80"));
-            publisher.unregister();
-            assert_eq!(list.change().went.len(), 2);
+        let publisher = client
+            .publish(SERVICE, &["10.0.0.1:80", "10.0.0.1:81"])
+            .expect("taken");
+        let change = list.change();
+        assert_eq!(
+            (change.list.len(), change.came.len(), change.went.len()),
+            (2, 2, 0)
+        );
+        publisher.republish(&["10.0.0.1:81", "10.0.0.1:82"]);
+        let change = list.change();
+        assert_eq!(
+            (&*change.came[0], &*change.went[0]),
+            ("10.0.0.1:82", "10.0.0.1:80")
+        );
+        publisher.unregister();
+        assert_eq!(list.change().went.len(), 2);
 
-            // This provider disconnects without unregistering.
-            let mut provider = node.client();
-            provider.register_ok(&Registration::new(SERVICE, "other").publish(Some(&["10.0.0.2:80".into()])));
-            list.lists_until(&["10.0.0.2:80"]);
-            // Resubscribing immediately after unsubscribing delivers the list again.
-            drop(list);
-            let mut list = client.subscribe(SERVICE);
-            list.lists_until(&["10.0.0.2:80"]);
-            provider.close();
-            list.lists_until(&[]);
-        }
-    }
-
-    fn a_long_list_comes_packed_and_is_whole(cores: usize) {
-        let node = Rollcall::start(cores);
-        let texts = (10..99).flat_map(|one| (10..99).map(move |other| format!("10.0.{one}.{other}:12200")));
-        let texts: Vec<_> = texts.collect();
-        let texts: Vec<_> = texts.iter().map(String::as_str).collect();
-        for client in Rust::both(&at(&node)) {
-            let publisher = client.publish(SERVICE, &texts).expect("taken");
-            client.subscribe(SERVICE).lists_until(&texts);
-
-            let details = http::get(node.addresses.session, "/connections/details").json();
-            let connections = details.as_array().expect("a list").iter();
-            let sent = connections.filter_map(|it| it["sentBytes"].as_u64()).max();
-            let whole: usize = texts.iter().map(|text| text.len()).sum();
-            assert!(sent.is_some_and(|sent| sent < whole as u64 / 2), "{details} of {whole}");
-            publisher.unregister();
-        }
-    }
-
-    fn a_restart_shows_no_shorter_list_and_all_is_registered_again(cores: usize) {
-        let mut node = Rollcall::start(cores);
-        let (settings, events) = heard(at(&node));
-        for client in Rust::both(&settings) {
-            let services: Vec<_> = (0..MANY).map(|number| format!("service-{number}")).collect();
-            let subscriber = Rust::both(&at(&node));
-            let mut list = subscriber[0].subscribe(&services[MANY - 1]);
-            let publishers: Vec<_> = match &client {
-                Rust::Waits(client) => services.iter().map(|it| Publisher::Waits(client.announce(&**it, ["here"]).expect("fit"))).collect(),
-                Rust::Tokio(runtime, client) => services.iter().map(|it| Publisher::Tokio(runtime, client.announce(&**it, ["here"]).expect("fit"))).collect(),
-            };
-            list.lists_until(&["here"]);
-            let all_are_taken = || {
-                let mut left = MANY;
-                until(&events, |event| {
-                    left -= usize::from(matches!(event, Event::Taken { .. }));
-                    (left == 0).then_some(())
-                });
-            };
-            all_are_taken();
-
-            node.wait_for_journal();
-            node.kill();
-            node.restart();
-
-            all_are_taken();
-            let one_more = client.publish(&services[MANY - 1], &["there"]).expect("taken");
-            assert_eq!(list.lists_until(&["here", "there"]), [2]);
-            drop((publishers, one_more));
-            list.lists_until(&[]);
-        }
-    }
-
-    fn a_key_lets_publish_and_see_and_whoever_has_none_is_told_why(cores: usize) {
-        let node = Rollcall::start(cores);
-        add_key(&node, "anonymous", &["--subscribe", "none"]);
-        let secret = add_key(&node, "orders", &["--publish", "orders*", "--subscribe", "*"]);
-
-        for client in Rust::both(&at(&node).key("orders", &secret)) {
-            let _publisher = client.publish("orders", &["10.0.0.1:80"]).expect("taken");
-            client.subscribe("orders").lists_until(&["10.0.0.1:80"]);
-        }
-
-        for client in Rust::both(&at(&node).patience(Duration::from_secs(2))) {
-            // The call may time out before the node's refusal arrives.
-            eventually("the error names the missing key", || {
-                let refused = client.publish("orders", &["10.0.0.66:80"]).err().expect("refused");
-                let Error::NotTaken { why, .. } = &refused else {
-                    panic!("{refused}");
-                };
-                why.contains("key")
-            });
-        }
-    }
-
-    fn it_speaks_tls_and_knows_whom_to(cores: usize) {
-        let certificates = Certificates::new();
-        let options = Options::cores(cores).set("tls.bolt", "require");
-        let node = Rollcall::with(certificates.with_client_tls(options));
-        let authority = |name: &str| Tls::trusting(certificates.file(name));
-        let own = |tls: Tls| tls.showing(certificates.file("client.pem"), certificates.file("client.key"));
-
-        for client in Rust::both(&at(&node).tls(own(authority("nodes-ca.pem")))) {
-            let publisher = client.publish(SERVICE, &["10.0.0.1:80"]).expect("taken");
-            client.subscribe(SERVICE).lists_until(&["10.0.0.1:80"]);
-            publisher.unregister();
-        }
-
-        let (settings, events) = heard(at(&node).tls(own(authority("clients-ca.pem"))));
-        let stranger = Client::connect(settings).expect("settings");
-        let _publisher = stranger.announce(SERVICE, ["10.0.0.66:80"]).expect("fit");
-        let why = until(&events, |event| match event {
-            Event::Unreached { why } => Some(why),
-            _ => None,
-        });
-        assert!(why.contains("certificate"), "{why}");
-    }
-
-    fn values_of_operators_arrive(cores: usize) {
-        let node = Rollcall::start(cores);
-        let client = Client::connect(at(&node)).expect("settings");
-        let mut value = client.configure("switch").expect("a name");
-        assert_eq!(value.next(), Some(None));
-
-        node.put_config("switch", 7, "on");
-
-        assert_eq!(value.next(), Some(Some("on".to_owned())));
-        assert_eq!(value.peek().as_deref(), Some("on"));
+        // This provider disconnects without unregistering.
+        let mut provider = node.client();
+        provider.register_ok(
+            &Registration::new(SERVICE, "other").publish(Some(&["10.0.0.2:80".into()])),
+        );
+        list.lists_until(&["10.0.0.2:80"]);
+        // Resubscribing immediately after unsubscribing delivers the list again.
+        drop(list);
+        let mut list = client.subscribe(SERVICE);
+        list.lists_until(&["10.0.0.2:80"]);
+        provider.close();
+        list.lists_until(&[]);
     }
 }
+on_one_and_two_cores!(whoever_comes_and_goes_is_seen);
+
+fn a_long_list_comes_packed_and_is_whole(cores: usize) {
+    let node = Rollcall::start(cores);
+    let texts =
+        (10..99).flat_map(|one| (10..99).map(move |other| format!("10.0.{one}.{other}:12200")));
+    let texts: Vec<_> = texts.collect();
+    let texts: Vec<_> = texts.iter().map(String::as_str).collect();
+    for client in Rust::both(&at(&node)) {
+        let publisher = client.publish(SERVICE, &texts).expect("taken");
+        client.subscribe(SERVICE).lists_until(&texts);
+
+        let details = http::get(node.addresses.session, "/connections/details").json();
+        let connections = details.as_array().expect("a list").iter();
+        let sent = connections.filter_map(|it| it["sentBytes"].as_u64()).max();
+        let whole: usize = texts.iter().map(|text| text.len()).sum();
+        assert!(
+            sent.is_some_and(|sent| sent < whole as u64 / 2),
+            "{details} of {whole}"
+        );
+        publisher.unregister();
+    }
+}
+on_one_and_two_cores!(a_long_list_comes_packed_and_is_whole);
+
+fn a_restart_shows_no_shorter_list_and_all_is_registered_again(cores: usize) {
+    let mut node = Rollcall::start(cores);
+    let (settings, events) = heard(at(&node));
+    for client in Rust::both(&settings) {
+        let services: Vec<_> = (0..MANY)
+            .map(|number| format!("service-{number}"))
+            .collect();
+        let subscriber = Rust::both(&at(&node));
+        let mut list = subscriber[0].subscribe(&services[MANY - 1]);
+        let publishers: Vec<_> = match &client {
+            Rust::Waits(client) => services
+                .iter()
+                .map(|it| Publisher::Waits(client.announce(&**it, ["here"]).expect("fit")))
+                .collect(),
+            Rust::Tokio(runtime, client) => services
+                .iter()
+                .map(|it| Publisher::Tokio(runtime, client.announce(&**it, ["here"]).expect("fit")))
+                .collect(),
+        };
+        list.lists_until(&["here"]);
+        let all_are_taken = || {
+            let mut left = MANY;
+            until(&events, |event| {
+                left -= usize::from(matches!(event, Event::Taken { .. }));
+                (left == 0).then_some(())
+            });
+        };
+        all_are_taken();
+
+        node.wait_for_journal();
+        node.kill();
+        node.restart();
+
+        all_are_taken();
+        let one_more = client
+            .publish(&services[MANY - 1], &["there"])
+            .expect("taken");
+        assert_eq!(list.lists_until(&["here", "there"]), [2]);
+        drop((publishers, one_more));
+        list.lists_until(&[]);
+    }
+}
+on_one_and_two_cores!(a_restart_shows_no_shorter_list_and_all_is_registered_again);
+
+fn a_key_lets_publish_and_see_and_whoever_has_none_is_told_why(cores: usize) {
+    let node = Rollcall::start(cores);
+    add_key(&node, "anonymous", &["--subscribe", "none"]);
+    let secret = add_key(
+        &node,
+        "orders",
+        &["--publish", "orders*", "--subscribe", "*"],
+    );
+
+    for client in Rust::both(&at(&node).key("orders", &secret)) {
+        let _publisher = client.publish("orders", &["10.0.0.1:80"]).expect("taken");
+        client.subscribe("orders").lists_until(&["10.0.0.1:80"]);
+    }
+
+    for client in Rust::both(&at(&node).patience(Duration::from_secs(2))) {
+        // The call may time out before the node's refusal arrives.
+        eventually("the error names the missing key", || {
+            let refused = client
+                .publish("orders", &["10.0.0.66:80"])
+                .err()
+                .expect("refused");
+            let Error::NotTaken { why, .. } = &refused else {
+                panic!("{refused}");
+            };
+            why.contains("key")
+        });
+    }
+}
+on_one_and_two_cores!(a_key_lets_publish_and_see_and_whoever_has_none_is_told_why);
+
+fn it_speaks_tls_and_knows_whom_to(cores: usize) {
+    let certificates = Certificates::new();
+    let options = Options::cores(cores).set("tls.bolt", "require");
+    let node = Rollcall::with(certificates.with_client_tls(options));
+    let authority = |name: &str| Tls::trusting(certificates.file(name));
+    let own = |tls: Tls| {
+        tls.showing(
+            certificates.file("client.pem"),
+            certificates.file("client.key"),
+        )
+    };
+
+    for client in Rust::both(&at(&node).tls(own(authority("nodes-ca.pem")))) {
+        let publisher = client.publish(SERVICE, &["10.0.0.1:80"]).expect("taken");
+        client.subscribe(SERVICE).lists_until(&["10.0.0.1:80"]);
+        publisher.unregister();
+    }
+
+    let (settings, events) = heard(at(&node).tls(own(authority("clients-ca.pem"))));
+    let stranger = Client::connect(settings).expect("settings");
+    let _publisher = stranger.announce(SERVICE, ["10.0.0.66:80"]).expect("fit");
+    let why = until(&events, |event| match event {
+        Event::Unreached { why } => Some(why),
+        _ => None,
+    });
+    assert!(why.contains("certificate"), "{why}");
+}
+on_one_and_two_cores!(it_speaks_tls_and_knows_whom_to);
+
+fn values_of_operators_arrive(cores: usize) {
+    let node = Rollcall::start(cores);
+    let client = Client::connect(at(&node)).expect("settings");
+    let mut value = client.configure("switch").expect("a name");
+    assert_eq!(value.next(), Some(None));
+
+    node.put_config("switch", 7, "on");
+
+    assert_eq!(value.next(), Some(Some("on".to_owned())));
+    assert_eq!(value.peek().as_deref(), Some("on"));
+}
+on_one_and_two_cores!(values_of_operators_arrive);
 
 /// The client knows the other nodes from the server list that it fetched while its first node was
 /// up.

@@ -33,67 +33,107 @@ fn one_line(said: &str) -> &str {
     lines[0]
 }
 
-on_one_and_two_cores! {
-    fn a_taken_port_is_one_line_and_exit_code_69(cores: usize) {
-        let node = Rollcall::start(cores);
-        let data_dir = tempfile::tempdir().expect("a temporary folder");
-        let taken = node.addresses;
-        let free = Addresses::free();
+fn a_taken_port_is_one_line_and_exit_code_69(cores: usize) {
+    let node = Rollcall::start(cores);
+    let data_dir = tempfile::tempdir().expect("a temporary folder");
+    let taken = node.addresses;
+    let free = Addresses::free();
 
-        for addresses in [
-            Addresses { bolt: taken.bolt, ..free },
-            Addresses { session: taken.session, ..free },
-            Addresses { meta: taken.meta, ..free },
-            Addresses { data: taken.data, ..free },
-        ] {
-            let (code, said) = outcome(&mut Options::cores(cores).command(&addresses, data_dir.path()));
-            assert_eq!(code, Some(UNAVAILABLE), "{said}");
-            let ports = [addresses.bolt, addresses.session, addresses.meta, addresses.data];
-            let port = ports.iter().find(|address| [taken.bolt, taken.session, taken.meta, taken.data].contains(address));
-            assert!(one_line(&said).contains(&port.expect("one is taken").port().to_string()), "{said}");
-        }
-    }
-
-    fn a_data_directory_in_use_is_one_line_and_exit_code_69(cores: usize) {
-        let node = Rollcall::start(cores);
-
-        let (code, said) = outcome(&mut Options::cores(cores).command(&Addresses::free(), node.data_dir()));
-
+    for addresses in [
+        Addresses {
+            bolt: taken.bolt,
+            ..free
+        },
+        Addresses {
+            session: taken.session,
+            ..free
+        },
+        Addresses {
+            meta: taken.meta,
+            ..free
+        },
+        Addresses {
+            data: taken.data,
+            ..free
+        },
+    ] {
+        let (code, said) = outcome(&mut Options::cores(cores).command(&addresses, data_dir.path()));
         assert_eq!(code, Some(UNAVAILABLE), "{said}");
-        let pid = node.pid();
-        let must = format!("is in use by process {pid}; stop it or choose another --data-dir");
-        assert!(one_line(&said).ends_with(&must), "{said}");
-    }
-
-    fn what_operators_set_is_never_forgotten_silently(cores: usize) {
-        let data_dir = tempfile::tempdir().expect("a temporary folder");
-        std::fs::write(data_dir.path().join("operators.redb"), "damaged").expect("a temporary folder");
-
-        let (code, said) = outcome(&mut Options::cores(cores).command(&Addresses::free(), data_dir.path()));
-
-        assert_eq!(code, Some(UNAVAILABLE), "{said}");
-        assert!(one_line(&said).contains("operators.redb: damaged"), "{said}");
-    }
-
-    fn a_port_left_to_the_system_is_told_in_the_log(cores: usize) {
-        let node = Rollcall::start(cores);
-        let port = node.addresses.bolt.port().to_string();
-
-        assert!(node.log().iter().any(|line| line.contains("listening") && line.contains(&port)), "{:#?}", node.log());
-    }
-
-    fn a_node_is_ready_soon(cores: usize) {
-        binary();
-        let started = Instant::now();
-
-        let node = Rollcall::start(cores);
-
-        let took = started.elapsed();
-        node.client().heartbeat();
-        // The target is 100 ms on an idle machine.
-        timing::report(&format!("a node is ready, {cores} cores"), took, Duration::from_secs(3));
+        let ports = [
+            addresses.bolt,
+            addresses.session,
+            addresses.meta,
+            addresses.data,
+        ];
+        let port = ports
+            .iter()
+            .find(|address| [taken.bolt, taken.session, taken.meta, taken.data].contains(address));
+        assert!(
+            one_line(&said).contains(&port.expect("one is taken").port().to_string()),
+            "{said}"
+        );
     }
 }
+on_one_and_two_cores!(a_taken_port_is_one_line_and_exit_code_69);
+
+fn a_data_directory_in_use_is_one_line_and_exit_code_69(cores: usize) {
+    let node = Rollcall::start(cores);
+
+    let (code, said) =
+        outcome(&mut Options::cores(cores).command(&Addresses::free(), node.data_dir()));
+
+    assert_eq!(code, Some(UNAVAILABLE), "{said}");
+    let pid = node.pid();
+    let must = format!("is in use by process {pid}; stop it or choose another --data-dir");
+    assert!(one_line(&said).ends_with(&must), "{said}");
+}
+on_one_and_two_cores!(a_data_directory_in_use_is_one_line_and_exit_code_69);
+
+fn what_operators_set_is_never_forgotten_silently(cores: usize) {
+    let data_dir = tempfile::tempdir().expect("a temporary folder");
+    std::fs::write(data_dir.path().join("operators.redb"), "damaged").expect("a temporary folder");
+
+    let (code, said) =
+        outcome(&mut Options::cores(cores).command(&Addresses::free(), data_dir.path()));
+
+    assert_eq!(code, Some(UNAVAILABLE), "{said}");
+    assert!(
+        one_line(&said).contains("operators.redb: damaged"),
+        "{said}"
+    );
+}
+on_one_and_two_cores!(what_operators_set_is_never_forgotten_silently);
+
+fn a_port_left_to_the_system_is_told_in_the_log(cores: usize) {
+    let node = Rollcall::start(cores);
+    let port = node.addresses.bolt.port().to_string();
+
+    assert!(
+        node.log()
+            .iter()
+            .any(|line| line.contains("listening") && line.contains(&port)),
+        "{:#?}",
+        node.log()
+    );
+}
+on_one_and_two_cores!(a_port_left_to_the_system_is_told_in_the_log);
+
+fn a_node_is_ready_soon(cores: usize) {
+    binary();
+    let started = Instant::now();
+
+    let node = Rollcall::start(cores);
+
+    let took = started.elapsed();
+    node.client().heartbeat();
+    // The target is 100 ms on an idle machine.
+    timing::report(
+        &format!("a node is ready, {cores} cores"),
+        took,
+        Duration::from_secs(3),
+    );
+}
+on_one_and_two_cores!(a_node_is_ready_soon);
 
 #[test]
 fn a_bad_setting_is_exit_code_64() {

@@ -39,30 +39,32 @@ fn top(at: SocketAddr) -> (String, Vec<Vec<String>>) {
     (text, rows)
 }
 
-on_one_and_two_cores! {
-    fn the_service_that_changes_most_is_on_top_with_those_who_publish_and_follow_it(cores: usize) {
-        let node = Rollcall::start(cores);
-        let mut client = node.client();
-        for service in ["quiet", "other"] {
-            publish(&mut client, service, 1, "10.0.0.1:80");
-        }
-        client.register_ok(&Registration::new(ECHO, "sees").subscribe("zone"));
-        node.client().register_ok(&Registration::new(ECHO, "sees").subscribe("global"));
-        let mut other = node.client();
-        other.register_ok(&Registration::new(ECHO, "sees, too").subscribe("dataCenter"));
-
-        for version in 1..=50 {
-            publish(&mut client, ECHO, version, &format!("10.0.0.{version}:80"));
-        }
-
-        let (text, rows) = top(node.addresses.meta);
-        assert_eq!(rows.len(), 3, "{text}");
-        assert_eq!((&*rows[0][0], &*rows[0][2]), (ECHO, "1"), "{text}");
-        assert_ne!(rows[0][1], "0", "{text}");
-        assert!(text.contains("standalone node"), "{text}");
-        eventually("who is gone follows nothing", || top(node.addresses.data).1[0][3] == "2");
+fn the_service_that_changes_most_is_on_top_with_those_who_publish_and_follow_it(cores: usize) {
+    let node = Rollcall::start(cores);
+    let mut client = node.client();
+    for service in ["quiet", "other"] {
+        publish(&mut client, service, 1, "10.0.0.1:80");
     }
+    client.register_ok(&Registration::new(ECHO, "sees").subscribe("zone"));
+    node.client()
+        .register_ok(&Registration::new(ECHO, "sees").subscribe("global"));
+    let mut other = node.client();
+    other.register_ok(&Registration::new(ECHO, "sees, too").subscribe("dataCenter"));
+
+    for version in 1..=50 {
+        publish(&mut client, ECHO, version, &format!("10.0.0.{version}:80"));
+    }
+
+    let (text, rows) = top(node.addresses.meta);
+    assert_eq!(rows.len(), 3, "{text}");
+    assert_eq!((&*rows[0][0], &*rows[0][2]), (ECHO, "1"), "{text}");
+    assert_ne!(rows[0][1], "0", "{text}");
+    assert!(text.contains("standalone node"), "{text}");
+    eventually("who is gone follows nothing", || {
+        top(node.addresses.data).1[0][3] == "2"
+    });
 }
+on_one_and_two_cores!(the_service_that_changes_most_is_on_top_with_those_who_publish_and_follow_it);
 
 #[test]
 fn any_node_of_a_cluster_tells_what_changes_anywhere_and_how_busy_the_others_are() {

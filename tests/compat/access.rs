@@ -25,45 +25,65 @@ fn client(kind: ClientKind, node: &Rollcall, name: &str, secret: &str) -> SimCli
     client
 }
 
-on_one_and_two_cores! {
-    fn clients_publish_and_see_what_their_keys_let_them(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).with_nacos());
-        let mut stranger = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
-        stranger.subscribe("sees", "orders", "dataCenter");
+fn clients_publish_and_see_what_their_keys_let_them(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).with_nacos());
+    let mut stranger = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
+    stranger.subscribe("sees", "orders", "dataCenter");
 
-        eventually("the stranger is here", || node.metric("rollcall_connections") == 1);
+    eventually("the stranger is here", || {
+        node.metric("rollcall_connections") == 1
+    });
 
-        // The first key would lock out anonymous clients, so the command refuses to do that by
-        // accident.
-        let refused = run_access(&node, &["add-key", "orders", "--publish", "orders*"]);
-        let why = String::from_utf8_lossy(&refused.stderr);
-        assert!(!refused.status.success() && why.contains("anonymous"), "{why}");
-        add_key(&node, "anonymous", &["--subscribe", "*"]);
-        let secret = add_key(&node, "orders", &["--publish", "orders*"]);
+    // The first key would lock out anonymous clients, so the command refuses to do that by
+    // accident.
+    let refused = run_access(&node, &["add-key", "orders", "--publish", "orders*"]);
+    let why = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        !refused.status.success() && why.contains("anonymous"),
+        "{why}"
+    );
+    add_key(&node, "anonymous", &["--subscribe", "*"]);
+    let secret = add_key(&node, "orders", &["--publish", "orders*"]);
 
-        let mut provider = client(ClientKind::Java("5.4.2"), &node, "orders", &secret);
-        provider.publish("serves", "orders", &["10.0.0.1:80".into()]);
-        stranger.lists_until_strings("sees", &["10.0.0.1:80"]);
-        stranger.publish("pretends", "orders", &["10.0.0.66:80".into()]);
-        eventually("the stranger is refused", || node.metric("rollcall_registrations_denied_total") > 0);
-        let denied = node.metric("rollcall_registrations_denied_total");
-        provider.publish("oversteps", "shop", &["10.0.0.1:81".into()]);
-        eventually("the provider is refused", || node.metric("rollcall_registrations_denied_total") > denied);
+    let mut provider = client(ClientKind::Java("5.4.2"), &node, "orders", &secret);
+    provider.publish("serves", "orders", &["10.0.0.1:80".into()]);
+    stranger.lists_until_strings("sees", &["10.0.0.1:80"]);
+    stranger.publish("pretends", "orders", &["10.0.0.66:80".into()]);
+    eventually("the stranger is refused", || {
+        node.metric("rollcall_registrations_denied_total") > 0
+    });
+    let denied = node.metric("rollcall_registrations_denied_total");
+    provider.publish("oversteps", "shop", &["10.0.0.1:81".into()]);
+    eventually("the provider is refused", || {
+        node.metric("rollcall_registrations_denied_total") > denied
+    });
 
-        let mut of_nacos = Vec::new();
-        let mut all = vec!["10.0.0.1:80".to_owned()];
-        for (number, kind) in (2..).zip(WITH_PASSWORD) {
-            let mut client = client(kind, &node, "orders", &secret);
-            client.publish("serves", "orders", &[format!("10.0.0.{number}:80").into()]);
-            all.push(format!("10.0.0.{number}:80"));
-            of_nacos.push(client);
-        }
-        stranger.lists_until_strings("sees", &all);
-        let instance = "/nacos/v1/ns/instance?serviceName=orders&ip=10.0.0.66&port=80";
-        assert_eq!(http::request(node.nacos(), "POST", instance, None).status, 403);
-        assert_eq!(http::request(node.nacos(), "POST", &format!("{instance}&rollcall.who=orders"), None).status, 403);
-
-        run_access_ok(&node, &["remove-key", "orders"]);
-        stranger.lists_until("sees", |seen| seen.strings().is_empty());
+    let mut of_nacos = Vec::new();
+    let mut all = vec!["10.0.0.1:80".to_owned()];
+    for (number, kind) in (2..).zip(WITH_PASSWORD) {
+        let mut client = client(kind, &node, "orders", &secret);
+        client.publish("serves", "orders", &[format!("10.0.0.{number}:80").into()]);
+        all.push(format!("10.0.0.{number}:80"));
+        of_nacos.push(client);
     }
+    stranger.lists_until_strings("sees", &all);
+    let instance = "/nacos/v1/ns/instance?serviceName=orders&ip=10.0.0.66&port=80";
+    assert_eq!(
+        http::request(node.nacos(), "POST", instance, None).status,
+        403
+    );
+    assert_eq!(
+        http::request(
+            node.nacos(),
+            "POST",
+            &format!("{instance}&rollcall.who=orders"),
+            None
+        )
+        .status,
+        403
+    );
+
+    run_access_ok(&node, &["remove-key", "orders"]);
+    stranger.lists_until("sees", |seen| seen.strings().is_empty());
 }
+on_one_and_two_cores!(clients_publish_and_see_what_their_keys_let_them);

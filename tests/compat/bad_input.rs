@@ -4,21 +4,25 @@ use rollcall_tests::bystander::Bystander;
 use rollcall_tests::frame::Frame;
 use rollcall_tests::{CLOSE_TIMEOUT, Rollcall, cpu};
 
-on_one_and_two_cores! {
-    fn half_a_frame_for_ever_is_closed(cores: usize) {
-        let frame = Frame::request(1, "a.Class", vec![b'N'; 40]).encode();
-        let node = Rollcall::start(cores);
-        let mut neighbour = Bystander::connect(&node);
-        cpu::release();
-        // A part of the header, the whole header, and a part of the content.
-        let mut clients: Vec<_> = [1, 10, 22, frame.len() - 1].into_iter().map(|length| {
+fn half_a_frame_for_ever_is_closed(cores: usize) {
+    let frame = Frame::request(1, "a.Class", vec![b'N'; 40]).encode();
+    let node = Rollcall::start(cores);
+    let mut neighbour = Bystander::connect(&node);
+    cpu::release();
+    // A part of the header, the whole header, and a part of the content.
+    let mut clients: Vec<_> = [1, 10, 22, frame.len() - 1]
+        .into_iter()
+        .map(|length| {
             let mut client = node.client();
             client.send_bytes(&frame[..length]);
             client
-        }).collect();
+        })
+        .collect();
 
-        clients.iter_mut().for_each(|client| assert!(client.until_closed(CLOSE_TIMEOUT).is_empty()));
+    clients
+        .iter_mut()
+        .for_each(|client| assert!(client.until_closed(CLOSE_TIMEOUT).is_empty()));
 
-        neighbour.assert_unaffected();
-    }
+    neighbour.assert_unaffected();
 }
+on_one_and_two_cores!(half_a_frame_for_ever_is_closed);

@@ -10,31 +10,36 @@ fn all_listed(node: &Rollcall, services: &[String]) {
     observer.lists_until(services, &["value"]);
 }
 
-on_one_and_two_cores! {
-    fn published_clients_that_are_cut_while_the_node_stands_still_are_all_listed_again(cores: usize) {
-        for kind in [ClientKind::Java("6.5.6"), ClientKind::Node] {
-            let node = Rollcall::start(cores);
-            let relay = Relay::to(node.addresses);
-            let mut client = SimClient::start(kind);
-            client.connect(relay.endpoint, "DEFAULT_ZONE", None);
-            let services: Vec<String> = (0..36).map(|number| format!("still {number}")).collect();
-            for service in &services {
-                client.publish(service, service.as_str(), &["value".into()]);
-            }
-            all_listed(&node, &services);
-
-            // Connections queue up while the node is frozen. The live one arrives last but may be
-            // accepted first.
-            freeze(node.pid());
-            for _ in 0..3 {
-                relay.cut_clients();
-                eventually("the client is at the relay again", || relay.connections() > 0);
-            }
-            signal(node.pid(), "CONT");
-            relay.release();
-
-            eventually("nobody but the client is connected", || node.metric("rollcall_connections") == 1);
-            all_listed(&node, &services);
+fn published_clients_that_are_cut_while_the_node_stands_still_are_all_listed_again(cores: usize) {
+    for kind in [ClientKind::Java("6.5.6"), ClientKind::Node] {
+        let node = Rollcall::start(cores);
+        let relay = Relay::to(node.addresses);
+        let mut client = SimClient::start(kind);
+        client.connect(relay.endpoint, "DEFAULT_ZONE", None);
+        let services: Vec<String> = (0..36).map(|number| format!("still {number}")).collect();
+        for service in &services {
+            client.publish(service, service.as_str(), &["value".into()]);
         }
+        all_listed(&node, &services);
+
+        // Connections queue up while the node is frozen. The live one arrives last but may be
+        // accepted first.
+        freeze(node.pid());
+        for _ in 0..3 {
+            relay.cut_clients();
+            eventually("the client is at the relay again", || {
+                relay.connections() > 0
+            });
+        }
+        signal(node.pid(), "CONT");
+        relay.release();
+
+        eventually("nobody but the client is connected", || {
+            node.metric("rollcall_connections") == 1
+        });
+        all_listed(&node, &services);
     }
 }
+on_one_and_two_cores!(
+    published_clients_that_are_cut_while_the_node_stands_still_are_all_listed_again
+);

@@ -21,64 +21,101 @@ fn other_core(core: usize, cores: usize) -> usize {
     (core + 1) % cores
 }
 
-on_one_and_two_cores! {
-    fn a_published_client_that_is_cut_comes_back_and_nobody_notices(cores: usize) {
-        let node = Rollcall::start(cores);
-        for kind in [ClientKind::Java("5.4.2"), ClientKind::Java("6.5.6"), ClientKind::Node] {
-            let service = format!("cut {kind:?}");
-            let relay = Relay::to(node.addresses);
-            relay.land_on(0);
-            let mut client = SimClient::start(kind);
-            client.connect(relay.endpoint, "DEFAULT_ZONE", None);
-            let mut observer = observer_of(&node, &service);
-            client.publish("service", service.as_str(), &["mine".into()]);
-            observer.list_of(&["mine"]);
-            client.subscribe("list", service.as_str(), "global");
-            client.lists_until_strings("list", &["mine"]);
+fn a_published_client_that_is_cut_comes_back_and_nobody_notices(cores: usize) {
+    let node = Rollcall::start(cores);
+    for kind in [
+        ClientKind::Java("5.4.2"),
+        ClientKind::Java("6.5.6"),
+        ClientKind::Node,
+    ] {
+        let service = format!("cut {kind:?}");
+        let relay = Relay::to(node.addresses);
+        relay.land_on(0);
+        let mut client = SimClient::start(kind);
+        client.connect(relay.endpoint, "DEFAULT_ZONE", None);
+        let mut observer = observer_of(&node, &service);
+        client.publish("service", service.as_str(), &["mine".into()]);
+        observer.list_of(&["mine"]);
+        client.subscribe("list", service.as_str(), "global");
+        client.lists_until_strings("list", &["mine"]);
 
-            relay.land_on(other_core(0, cores));
-            relay.cut_clients();
-            // The client has reconnected once it receives a change made after the cut.
-            let mut other = node.client();
-            publish(&mut other, &Registration::new(&service, "other"), &["after the cut"]);
-            client.lists_until_strings("list", &["mine", "after the cut"]);
-            client.republish("service", &["mine again".into()]);
-            let seen = observer.list_until(|list| list.strings().contains(&"mine again".into()));
-            assert_eq!(relay.connections(), 1);
-            relay.release();
-            publish(&mut other, &Registration::new(&service, "other").version(2), &["after the release"]);
+        relay.land_on(other_core(0, cores));
+        relay.cut_clients();
+        // The client has reconnected once it receives a change made after the cut.
+        let mut other = node.client();
+        publish(
+            &mut other,
+            &Registration::new(&service, "other"),
+            &["after the cut"],
+        );
+        client.lists_until_strings("list", &["mine", "after the cut"]);
+        client.republish("service", &["mine again".into()]);
+        let seen = observer.list_until(|list| list.strings().contains(&"mine again".into()));
+        assert_eq!(relay.connections(), 1);
+        relay.release();
+        publish(
+            &mut other,
+            &Registration::new(&service, "other").version(2),
+            &["after the release"],
+        );
 
-            let after = observer.list_of(&["mine again", "after the release"]);
-            assert!(after.version > seen.version);
-            assert_eq!(observer.take_received_lists(), []);
-            client.lists_until_strings("list", &["mine again", "after the release"]);
-        }
-    }
-
-    fn a_reader_without_progress_is_cut_and_what_it_published_stays_for_a_grace(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).set("session.grace_ms", 60_000));
-        let mut observer = observer_of(&node, "of the slow");
-        let mut slow = node.client();
-        publish(&mut slow, &Registration::new("of the slow", "p"), &["value"]);
-        observer.list_of(&["value"]);
-        slow.register_ok(&Registration::new("loud", "slow").subscribe("zone"));
-        slow.list();
-        let address = slow.address();
-
-        // Push more than the socket buffers of both ends hold. The slow client never reads it.
-        let mut publisher = node.client();
-        let large = "x".repeat(7 << 20);
-        for round in 1..=4 {
-            publish(&mut publisher, &Registration::new("loud", "p").version(round), &[&large]);
-            publish(&mut publisher, &Registration::new(&format!("loud {round}"), "p"), &[&large]);
-            slow.send(&Registration::new(&format!("loud {round}"), &format!("slow {round}")).subscribe("zone"));
-        }
-        cpu::release();
-        eventually("a reader without progress is cut", || node.addresses.core_of(address).is_none());
-
-        let mut back = node.client();
-        publish(&mut back, &Registration::new("of the slow", "p"), &["value"]);
-        publish(&mut back, &Registration::new("of the slow", "q"), &["news"]);
-        assert_eq!(observer.list().strings(), ["news", "value"], "nobody noticed the cut");
+        let after = observer.list_of(&["mine again", "after the release"]);
+        assert!(after.version > seen.version);
+        assert_eq!(observer.take_received_lists(), []);
+        client.lists_until_strings("list", &["mine again", "after the release"]);
     }
 }
+on_one_and_two_cores!(a_published_client_that_is_cut_comes_back_and_nobody_notices);
+
+fn a_reader_without_progress_is_cut_and_what_it_published_stays_for_a_grace(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).set("session.grace_ms", 60_000));
+    let mut observer = observer_of(&node, "of the slow");
+    let mut slow = node.client();
+    publish(
+        &mut slow,
+        &Registration::new("of the slow", "p"),
+        &["value"],
+    );
+    observer.list_of(&["value"]);
+    slow.register_ok(&Registration::new("loud", "slow").subscribe("zone"));
+    slow.list();
+    let address = slow.address();
+
+    // Push more than the socket buffers of both ends hold. The slow client never reads it.
+    let mut publisher = node.client();
+    let large = "x".repeat(7 << 20);
+    for round in 1..=4 {
+        publish(
+            &mut publisher,
+            &Registration::new("loud", "p").version(round),
+            &[&large],
+        );
+        publish(
+            &mut publisher,
+            &Registration::new(&format!("loud {round}"), "p"),
+            &[&large],
+        );
+        slow.send(
+            &Registration::new(&format!("loud {round}"), &format!("slow {round}"))
+                .subscribe("zone"),
+        );
+    }
+    cpu::release();
+    eventually("a reader without progress is cut", || {
+        node.addresses.core_of(address).is_none()
+    });
+
+    let mut back = node.client();
+    publish(
+        &mut back,
+        &Registration::new("of the slow", "p"),
+        &["value"],
+    );
+    publish(&mut back, &Registration::new("of the slow", "q"), &["news"]);
+    assert_eq!(
+        observer.list().strings(),
+        ["news", "value"],
+        "nobody noticed the cut"
+    );
+}
+on_one_and_two_cores!(a_reader_without_progress_is_cut_and_what_it_published_stays_for_a_grace);

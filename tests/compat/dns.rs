@@ -56,82 +56,109 @@ fn status(server: SocketAddr, words: &[&str]) -> String {
     status.split(',').next().unwrap_or_default().to_owned()
 }
 
-on_one_and_two_cores! {
-    fn who_provides_a_service_is_told_for_as_long_as_it_lives(cores: usize) {
-        let (node, at) = serving(Options::cores(cores));
-        let mut one = node.client();
-        publish(&mut one, &Registration::new(ECHO, "one"), "10.0.0.1:12200?weight=2");
-        let mut other = node.client();
-        publish(&mut other, &Registration::new(ECHO, "other"), "bolt://[fd00::2]:12201");
+fn who_provides_a_service_is_told_for_as_long_as_it_lives(cores: usize) {
+    let (node, at) = serving(Options::cores(cores));
+    let mut one = node.client();
+    publish(
+        &mut one,
+        &Registration::new(ECHO, "one"),
+        "10.0.0.1:12200?weight=2",
+    );
+    let mut other = node.client();
+    publish(
+        &mut other,
+        &Registration::new(ECHO, "other"),
+        "bolt://[fd00::2]:12201",
+    );
 
-        let name = "com.example.Echo.rollcall";
-        assert_eq!(told(at, &[name]), ["10.0.0.1"]);
-        assert_eq!(told(at, &[name, "AAAA"]), ["fd00::2"]);
-        let places = ["0 10 12201 fd00--2--ip.rollcall.", "0 20 12200 10-0-0-1--ip.rollcall."];
-        assert_eq!(told(at, &[name, "SRV"]), places);
-        assert_eq!(told(at, &["10-0-0-1--ip.rollcall"]), ["10.0.0.1"]);
-        let texts = ["\"10.0.0.1:12200?weight=2\"", "\"bolt://[fd00::2]:12201\""];
-        assert_eq!(told(at, &["+tcp", name, "TXT"]), texts);
+    let name = "com.example.Echo.rollcall";
+    assert_eq!(told(at, &[name]), ["10.0.0.1"]);
+    assert_eq!(told(at, &[name, "AAAA"]), ["fd00::2"]);
+    let places = [
+        "0 10 12201 fd00--2--ip.rollcall.",
+        "0 20 12200 10-0-0-1--ip.rollcall.",
+    ];
+    assert_eq!(told(at, &[name, "SRV"]), places);
+    assert_eq!(told(at, &["10-0-0-1--ip.rollcall"]), ["10.0.0.1"]);
+    let texts = ["\"10.0.0.1:12200?weight=2\"", "\"bolt://[fd00::2]:12201\""];
+    assert_eq!(told(at, &["+tcp", name, "TXT"]), texts);
 
-        one.close();
-        eventually("who is gone is not told", || told(at, &[name]).is_empty());
-        assert_eq!(status(at, &[name]), "NOERROR");
-        publish(&mut other, &Registration::new(ECHO, "third"), "10.0.0.3:80");
-        eventually("who comes is told", || told(at, &[name]) == ["10.0.0.3"]);
-    }
-
-    fn a_name_means_one_service_and_nobody_elses(cores: usize) {
-        let (node, at) = serving(Options::cores(cores));
-        let mut client = node.client();
-        let grouped = |group: &str, id: &str| Registration {
-            group: group.into(),
-            ..Registration::new("com.example.Echo:1.0@DEFAULT", id)
-        };
-        publish(&mut client, &grouped("DEFAULT_GROUP", "one"), "10.0.0.1:80");
-        publish(&mut client, &grouped("blue", "other"), "10.0.0.2:80");
-
-        assert_eq!(told(at, &["com.example.Echo--3a1.0--40DEFAULT.rollcall"]), ["10.0.0.1"]);
-        assert_eq!(told(at, &["com.example.Echo:1.0@DEFAULT._blue.rollcall"]), ["10.0.0.2"]);
-
-        assert_eq!(status(at, &["nobody.rollcall"]), "NXDOMAIN");
-        assert_eq!(status(at, &["example.com"]), "REFUSED");
-        assert_eq!(status(at, &["rollcall", "NS"]), "NOERROR");
-        assert_eq!(told(at, &["rollcall", "NS"]), ["127-0-0-1--ip.rollcall."]);
-    }
-
-    fn a_service_is_found_in_letters_of_any_case_and_by_its_hash(cores: usize) {
-        let (node, at) = serving(Options::cores(cores));
-        let mut client = node.client();
-        publish(&mut client, &Registration::new(ECHO, "one"), "10.0.0.1:80");
-        let long = format!("com.example.{}", "x".repeat(200));
-        publish(&mut client, &Registration::new(&long, "long"), "10.0.0.2:80");
-
-        assert_eq!(told(at, &["com.example.echo.rollcall"]), ["10.0.0.1"]);
-        assert_eq!(told(at, &["COM.EXAMPLE.ECHO.ROLLCALL"]), ["10.0.0.1"]);
-        // A resolver that queries label by label must not get NXDOMAIN for a parent name.
-        assert_eq!(status(at, &["example.Echo.rollcall"]), "NOERROR");
-        assert_eq!(status(at, &["xample.Echo.rollcall"]), "NXDOMAIN");
-        let hash = "$(printf %s \"$0#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP\" | sha256sum | cut -c -32)";
-        let mut name = Command::new("sh");
-        let name = name.args(["-c", &format!("echo {hash}--hash.rollcall"), &long]).output();
-        let name = String::from_utf8(name.expect("a shell").stdout).expect("text");
-        assert_eq!(told(at, &[name.trim()]), ["10.0.0.2"]);
-    }
-
-    fn a_long_answer_is_had_by_tcp(cores: usize) {
-        let (node, at) = serving(Options::cores(cores));
-        let mut client = node.client();
-        let service = Registration::new("many", "all");
-        let strings: Vec<_> = (0..1_000).map(|it| Text::from(format!("10.0.{}.{}:80", it / 250, it % 250).as_str())).collect();
-        client.register_ok(&service.publish(Some(&strings)));
-
-        let cut = dig(at, &["+ignore", "many.rollcall"]);
-        assert!(cut.contains(" tc ") && cut.contains("ANSWER: 74"), "{cut}");
-
-        // `dig` retries over TCP on its own.
-        assert_eq!(told(at, &["many.rollcall"]).len(), 1_000);
-    }
+    one.close();
+    eventually("who is gone is not told", || told(at, &[name]).is_empty());
+    assert_eq!(status(at, &[name]), "NOERROR");
+    publish(&mut other, &Registration::new(ECHO, "third"), "10.0.0.3:80");
+    eventually("who comes is told", || told(at, &[name]) == ["10.0.0.3"]);
 }
+on_one_and_two_cores!(who_provides_a_service_is_told_for_as_long_as_it_lives);
+
+fn a_name_means_one_service_and_nobody_elses(cores: usize) {
+    let (node, at) = serving(Options::cores(cores));
+    let mut client = node.client();
+    let grouped = |group: &str, id: &str| Registration {
+        group: group.into(),
+        ..Registration::new("com.example.Echo:1.0@DEFAULT", id)
+    };
+    publish(&mut client, &grouped("DEFAULT_GROUP", "one"), "10.0.0.1:80");
+    publish(&mut client, &grouped("blue", "other"), "10.0.0.2:80");
+
+    assert_eq!(
+        told(at, &["com.example.Echo--3a1.0--40DEFAULT.rollcall"]),
+        ["10.0.0.1"]
+    );
+    assert_eq!(
+        told(at, &["com.example.Echo:1.0@DEFAULT._blue.rollcall"]),
+        ["10.0.0.2"]
+    );
+
+    assert_eq!(status(at, &["nobody.rollcall"]), "NXDOMAIN");
+    assert_eq!(status(at, &["example.com"]), "REFUSED");
+    assert_eq!(status(at, &["rollcall", "NS"]), "NOERROR");
+    assert_eq!(told(at, &["rollcall", "NS"]), ["127-0-0-1--ip.rollcall."]);
+}
+on_one_and_two_cores!(a_name_means_one_service_and_nobody_elses);
+
+fn a_service_is_found_in_letters_of_any_case_and_by_its_hash(cores: usize) {
+    let (node, at) = serving(Options::cores(cores));
+    let mut client = node.client();
+    publish(&mut client, &Registration::new(ECHO, "one"), "10.0.0.1:80");
+    let long = format!("com.example.{}", "x".repeat(200));
+    publish(
+        &mut client,
+        &Registration::new(&long, "long"),
+        "10.0.0.2:80",
+    );
+
+    assert_eq!(told(at, &["com.example.echo.rollcall"]), ["10.0.0.1"]);
+    assert_eq!(told(at, &["COM.EXAMPLE.ECHO.ROLLCALL"]), ["10.0.0.1"]);
+    // A resolver that queries label by label must not get NXDOMAIN for a parent name.
+    assert_eq!(status(at, &["example.Echo.rollcall"]), "NOERROR");
+    assert_eq!(status(at, &["xample.Echo.rollcall"]), "NXDOMAIN");
+    let hash = "$(printf %s \"$0#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP\" | sha256sum | cut -c -32)";
+    let mut name = Command::new("sh");
+    let name = name
+        .args(["-c", &format!("echo {hash}--hash.rollcall"), &long])
+        .output();
+    let name = String::from_utf8(name.expect("a shell").stdout).expect("text");
+    assert_eq!(told(at, &[name.trim()]), ["10.0.0.2"]);
+}
+on_one_and_two_cores!(a_service_is_found_in_letters_of_any_case_and_by_its_hash);
+
+fn a_long_answer_is_had_by_tcp(cores: usize) {
+    let (node, at) = serving(Options::cores(cores));
+    let mut client = node.client();
+    let service = Registration::new("many", "all");
+    let strings: Vec<_> = (0..1_000)
+        .map(|it| Text::from(format!("10.0.{}.{}:80", it / 250, it % 250).as_str()))
+        .collect();
+    client.register_ok(&service.publish(Some(&strings)));
+
+    let cut = dig(at, &["+ignore", "many.rollcall"]);
+    assert!(cut.contains(" tc ") && cut.contains("ANSWER: 74"), "{cut}");
+
+    // `dig` retries over TCP on its own.
+    assert_eq!(told(at, &["many.rollcall"]).len(), 1_000);
+}
+on_one_and_two_cores!(a_long_answer_is_had_by_tcp);
 
 #[test]
 fn whoever_is_in_a_zone_is_told_of_it_alone_where_that_is_wanted() {

@@ -49,22 +49,21 @@ fn an_idle_publisher_stays() {
     observer.lists_until_strings("list", &["news", "publisher 1", "publisher 2"]);
 }
 
-on_one_and_two_cores! {
-    fn a_frozen_publisher_leaves_with_the_idle_close(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).set("session.idle_close_ms", 3_000));
-        let mut observer = node.client();
-        let heartbeats = Heartbeats::start(&observer);
-        observer.register_ok(&Registration::new("frozen", "s").subscribe("zone"));
-        observer.list();
-        let mut publisher = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
-        publisher.publish("service", "frozen", &["value".into()]);
-        observer.list_of(&["value"]);
+fn a_frozen_publisher_leaves_with_the_idle_close(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).set("session.idle_close_ms", 3_000));
+    let mut observer = node.client();
+    let heartbeats = Heartbeats::start(&observer);
+    observer.register_ok(&Registration::new("frozen", "s").subscribe("zone"));
+    observer.list();
+    let mut publisher = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
+    publisher.publish("service", "frozen", &["value".into()]);
+    observer.list_of(&["value"]);
 
-        publisher.freeze();
-        assert!(observer.list().zones.is_empty());
-        publisher.thaw();
+    publisher.freeze();
+    assert!(observer.list().zones.is_empty());
+    publisher.thaw();
 
-        observer.list_of(&["value"]);
-        heartbeats.stop();
-    }
+    observer.list_of(&["value"]);
+    heartbeats.stop();
 }
+on_one_and_two_cores!(a_frozen_publisher_leaves_with_the_idle_close);

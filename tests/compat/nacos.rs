@@ -56,101 +56,138 @@ fn all_see<T: Clone + Into<Text>>(clients: &mut [SimClient], instances: &[T]) {
     }
 }
 
-on_one_and_two_cores! {
-    fn every_nacos_client_sees_every_other_register_change_and_leave(cores: usize) {
-        let node = node(cores);
-        let clients = EVERY_NACOS_CLIENT.map(|kind| SimClient::connected_to(kind, &node));
-        let mut clients: Vec<_> = clients.into();
-        clients.iter_mut().for_each(|client| client.subscribe("sees", "shop", ""));
+fn every_nacos_client_sees_every_other_register_change_and_leave(cores: usize) {
+    let node = node(cores);
+    let clients = EVERY_NACOS_CLIENT.map(|kind| SimClient::connected_to(kind, &node));
+    let mut clients: Vec<_> = clients.into();
+    clients
+        .iter_mut()
+        .for_each(|client| client.subscribe("sees", "shop", ""));
 
-        for (number, client) in (1..).zip(&mut clients) {
-            client.publish("serves", "shop", &[format!("10.0.0.{number}:80?version=1").into()]);
-        }
-        let all = 1..=clients.len();
-        let first: Vec<_> = all.clone().map(|number| format!("10.0.0.{number}:80?version=1")).collect();
-        all_see(&mut clients, &first);
+    for (number, client) in (1..).zip(&mut clients) {
+        client.publish(
+            "serves",
+            "shop",
+            &[format!("10.0.0.{number}:80?version=1").into()],
+        );
+    }
+    let all = 1..=clients.len();
+    let first: Vec<_> = all
+        .clone()
+        .map(|number| format!("10.0.0.{number}:80?version=1"))
+        .collect();
+    all_see(&mut clients, &first);
 
-        for (number, client) in (1..).zip(&mut clients) {
-            let instances = [format!("10.0.0.{number}:80?version=2"), format!("10.0.0.{number}:81")];
-            client.republish("serves", &instances.map(Into::into));
+    for (number, client) in (1..).zip(&mut clients) {
+        let instances = [
+            format!("10.0.0.{number}:80?version=2"),
+            format!("10.0.0.{number}:81"),
+        ];
+        client.republish("serves", &instances.map(Into::into));
+    }
+    let of = |number: usize| {
+        [
+            format!("10.0.0.{number}:80?version=2"),
+            format!("10.0.0.{number}:81"),
+        ]
+    };
+    let second: Vec<_> = all.clone().flat_map(of).collect();
+    all_see(&mut clients, &second);
+    for client in &mut clients {
+        assert_eq!(client.peek("sees")["DEFAULT"].len(), second.len());
+        // The older Python client cannot list services.
+        if client.kind != ClientKind::NacosPythonHttp {
+            assert_eq!(client.services(), ["shop"]);
         }
-        let of = |number: usize| [format!("10.0.0.{number}:80?version=2"), format!("10.0.0.{number}:81")];
-        let second: Vec<_> = all.clone().flat_map(of).collect();
-        all_see(&mut clients, &second);
-        for client in &mut clients {
-            assert_eq!(client.peek("sees")["DEFAULT"].len(), second.len());
-            // The older Python client cannot list services.
-            if client.kind != ClientKind::NacosPythonHttp {
-                assert_eq!(client.services(), ["shop"]);
-            }
-        }
-
-        for client in &mut clients[2..] {
-            client.unregister("serves");
-        }
-        all_see(&mut clients, &[1, 2].map(of).concat());
-        clients.remove(1).kill();
-        all_see(&mut clients, &of(1));
-        clients[0].unregister("serves");
-        clients[0].lists_until("sees", |seen| seen.strings().is_empty());
-        // The drivers report an error of the library's `unsubscribe`.
-        clients.iter_mut().for_each(|client| client.unregister("sees"));
     }
 
-    fn clients_of_both_worlds_find_each_other(cores: usize) {
-        let node = node(cores);
-        let mut nacos = SimClient::connected_to(NEWEST, &node);
-        let mut provider = SimClient::connected_to(NEWEST, &node);
-        let mut other = SimClient::connected_to(OTHERS, &node);
-        nacos.subscribe("sees", "shop", "");
-        other.subscribe("sees", "shop", "dataCenter");
-
-        provider.publish("serves", "shop", &["10.0.0.1:80?version=1".into()]);
-        other.publish("serves", "shop", &["bolt://10.0.0.2:12200?app=shop".into(), "no address".into()]);
-
-        nacos.lists_until_strings("sees", &["10.0.0.1:80?version=1", "10.0.0.2:12200?app=shop"]);
-        let all = ["10.0.0.1:80?version=1", "bolt://10.0.0.2:12200?app=shop", "no address"];
-        other.lists_until_strings("sees", &all);
-
-        provider.kill();
-        nacos.lists_until_strings("sees", &["10.0.0.2:12200?app=shop"]);
-        other.lists_until_strings("sees", &all[1..]);
+    for client in &mut clients[2..] {
+        client.unregister("serves");
     }
+    all_see(&mut clients, &[1, 2].map(of).concat());
+    clients.remove(1).kill();
+    all_see(&mut clients, &of(1));
+    clients[0].unregister("serves");
+    clients[0].lists_until("sees", |seen| seen.strings().is_empty());
+    // The drivers report an error of the library's `unsubscribe`.
+    clients
+        .iter_mut()
+        .for_each(|client| client.unregister("sees"));
+}
+on_one_and_two_cores!(every_nacos_client_sees_every_other_register_change_and_leave);
 
-    fn a_node_that_was_killed_or_stopped_comes_back_and_no_nacos_client_sees_a_list_without_the_living(cores: usize) {
-        let mut node = node(cores);
-        let mut providers = Vec::new();
-        for kind in EVERY_NACOS_CLIENT {
-            providers.push(SimClient::connected_to(kind, &node));
-        }
-        let mut observer = SimClient::connected_to(NEWEST, &node);
-        observer.subscribe("sees", "shop", "");
-        for (number, provider) in (1..).zip(&mut providers) {
-            provider.publish("serves", "shop", &[format!("10.0.0.{number}:80").into()]);
-        }
-        let all: Vec<_> = (1..=providers.len()).map(|number| format!("10.0.0.{number}:80")).collect();
-        observer.lists_until_strings("sees", &all);
-        let others = &all[1..];
+fn clients_of_both_worlds_find_each_other(cores: usize) {
+    let node = node(cores);
+    let mut nacos = SimClient::connected_to(NEWEST, &node);
+    let mut provider = SimClient::connected_to(NEWEST, &node);
+    let mut other = SimClient::connected_to(OTHERS, &node);
+    nacos.subscribe("sees", "shop", "");
+    other.subscribe("sees", "shop", "dataCenter");
 
-        for (port, is_orderly) in [(81, false), (82, true)] {
-            node.wait_for_journal();
-            match is_orderly {
-                true => assert!(node.stop().success()),
-                false => node.kill(),
-            }
-            node.restart();
+    provider.publish("serves", "shop", &["10.0.0.1:80?version=1".into()]);
+    other.publish(
+        "serves",
+        "shop",
+        &["bolt://10.0.0.2:12200?app=shop".into(), "no address".into()],
+    );
 
-            // A reconnecting client rejects calls. It republishes its instances on its own.
-            let published = format!("Publisher count: {}", all.len());
-            eventually("all are back", || node.counts().contains(&published));
-            let newer = format!("10.0.0.1:{port}");
-            providers[0].republish("serves", &[newer.as_str().into()]);
-            let seen = observer.lists_until_strings("sees", &[&[newer], others].concat());
-            let shrunk = seen.iter().find(|list| list.strings().len() < all.len());
-            assert_eq!(shrunk, None);
+    nacos.lists_until_strings(
+        "sees",
+        &["10.0.0.1:80?version=1", "10.0.0.2:12200?app=shop"],
+    );
+    let all = [
+        "10.0.0.1:80?version=1",
+        "bolt://10.0.0.2:12200?app=shop",
+        "no address",
+    ];
+    other.lists_until_strings("sees", &all);
+
+    provider.kill();
+    nacos.lists_until_strings("sees", &["10.0.0.2:12200?app=shop"]);
+    other.lists_until_strings("sees", &all[1..]);
+}
+on_one_and_two_cores!(clients_of_both_worlds_find_each_other);
+
+fn a_node_that_was_killed_or_stopped_comes_back_and_no_nacos_client_sees_a_list_without_the_living(
+    cores: usize,
+) {
+    let mut node = node(cores);
+    let mut providers = Vec::new();
+    for kind in EVERY_NACOS_CLIENT {
+        providers.push(SimClient::connected_to(kind, &node));
+    }
+    let mut observer = SimClient::connected_to(NEWEST, &node);
+    observer.subscribe("sees", "shop", "");
+    for (number, provider) in (1..).zip(&mut providers) {
+        provider.publish("serves", "shop", &[format!("10.0.0.{number}:80").into()]);
+    }
+    let all: Vec<_> = (1..=providers.len())
+        .map(|number| format!("10.0.0.{number}:80"))
+        .collect();
+    observer.lists_until_strings("sees", &all);
+    let others = &all[1..];
+
+    for (port, is_orderly) in [(81, false), (82, true)] {
+        node.wait_for_journal();
+        match is_orderly {
+            true => assert!(node.stop().success()),
+            false => node.kill(),
         }
+        node.restart();
+
+        // A reconnecting client rejects calls. It republishes its instances on its own.
+        let published = format!("Publisher count: {}", all.len());
+        eventually("all are back", || node.counts().contains(&published));
+        let newer = format!("10.0.0.1:{port}");
+        providers[0].republish("serves", &[newer.as_str().into()]);
+        let seen = observer.lists_until_strings("sees", &[&[newer], others].concat());
+        let shrunk = seen.iter().find(|list| list.strings().len() < all.len());
+        assert_eq!(shrunk, None);
     }
 }
+on_one_and_two_cores!(
+    a_node_that_was_killed_or_stopped_comes_back_and_no_nacos_client_sees_a_list_without_the_living
+);
 
 /// The Node client and the older clients either have no API for persistent instances or use the
 /// same one as these.

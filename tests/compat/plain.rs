@@ -14,72 +14,87 @@ fn put(node: SocketAddr, provider: &str, more: &str) -> http::Reply {
     http::request(node, "PUT", &format!("{SHOP}/{provider}?{more}"), None)
 }
 
-on_one_and_two_cores! {
-    fn whoever_speaks_http_is_listed_and_told_like_anybody_else(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).with_nacos());
-        let (at, too) = (node.nacos(), node.addresses.session);
-        let mut client = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
-        client.subscribe("sees", "shop", "dataCenter");
-        let mut stream = SseStream::subscribe(too, SHOP);
-        assert_eq!(stream.next(), [""; 0]);
+fn whoever_speaks_http_is_listed_and_told_like_anybody_else(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).with_nacos());
+    let (at, too) = (node.nacos(), node.addresses.session);
+    let mut client = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
+    client.subscribe("sees", "shop", "dataCenter");
+    let mut stream = SseStream::subscribe(too, SHOP);
+    assert_eq!(stream.next(), [""; 0]);
 
-        assert_eq!(put(at, "10.0.0.1:80", "").status, 200);
-        client.lists_until_strings("sees", &["10.0.0.1:80"]);
-        assert_eq!(stream.next(), ["10.0.0.1:80"]);
-        client.publish("serves", "shop", &["10.0.0.2:80?version=1".into()]);
+    assert_eq!(put(at, "10.0.0.1:80", "").status, 200);
+    client.lists_until_strings("sees", &["10.0.0.1:80"]);
+    assert_eq!(stream.next(), ["10.0.0.1:80"]);
+    client.publish("serves", "shop", &["10.0.0.2:80?version=1".into()]);
 
-        assert_eq!(stream.next(), ["10.0.0.1:80", "10.0.0.2:80?version=1"]);
-        let list = http::get(at, SHOP).json();
-        assert_eq!(values(&list["providers"]), stream.values);
-        assert_eq!(list["version"], *stream.version);
-        let names = http::get(at, "/v1/services").json();
-        assert_eq!(names, serde_json::json!(["shop"]));
+    assert_eq!(stream.next(), ["10.0.0.1:80", "10.0.0.2:80?version=1"]);
+    let list = http::get(at, SHOP).json();
+    assert_eq!(values(&list["providers"]), stream.values);
+    assert_eq!(list["version"], *stream.version);
+    let names = http::get(at, "/v1/services").json();
+    assert_eq!(names, serde_json::json!(["shop"]));
 
-        // A long poll with the current version returns the next version, or 304 if there is none.
-        let version = list["version"].as_str().expect("a text");
-        let next = |wait| http::get(at, &format!("{SHOP}?after={version}&wait={wait}"));
-        assert_eq!(next(0).status, 304);
-        let waiting = std::thread::scope(|scope| {
-            let waiting = scope.spawn(|| next(30).json());
-            let gone = http::request(too, "DELETE", &format!("{SHOP}/10.0.0.1:80"), None);
-            assert_eq!(gone.status, 200);
-            waiting.join().expect("an answer")
-        });
-        assert_eq!(values(&waiting["providers"]), ["10.0.0.2:80?version=1"]);
-        assert_eq!(stream.next(), ["10.0.0.2:80?version=1"]);
-        client.lists_until_strings("sees", &["10.0.0.2:80?version=1"]);
+    // A long poll with the current version returns the next version, or 304 if there is none.
+    let version = list["version"].as_str().expect("a text");
+    let next = |wait| http::get(at, &format!("{SHOP}?after={version}&wait={wait}"));
+    assert_eq!(next(0).status, 304);
+    let waiting = std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| next(30).json());
+        let gone = http::request(too, "DELETE", &format!("{SHOP}/10.0.0.1:80"), None);
+        assert_eq!(gone.status, 200);
+        waiting.join().expect("an answer")
+    });
+    assert_eq!(values(&waiting["providers"]), ["10.0.0.2:80?version=1"]);
+    assert_eq!(stream.next(), ["10.0.0.2:80?version=1"]);
+    client.lists_until_strings("sees", &["10.0.0.2:80?version=1"]);
 
-        // A resumed stream receives only the changes that it has not seen.
-        let (version, known) = (stream.version.clone(), stream.values.clone());
-        let mut again = SseStream::resume(at, SHOP, &version, known);
-        assert_eq!(put(at, "10.0.0.3:80", "").status, 200);
-        assert_eq!(again.next(), ["10.0.0.2:80?version=1", "10.0.0.3:80"]);
-    }
+    // A resumed stream receives only the changes that it has not seen.
+    let (version, known) = (stream.version.clone(), stream.values.clone());
+    let mut again = SseStream::resume(at, SHOP, &version, known);
+    assert_eq!(put(at, "10.0.0.3:80", "").status, 200);
+    assert_eq!(again.next(), ["10.0.0.2:80?version=1", "10.0.0.3:80"]);
+}
+on_one_and_two_cores!(whoever_speaks_http_is_listed_and_told_like_anybody_else);
 
-    /// The Nacos port is off here, so the session port serves both APIs, from different executors.
-    fn one_connection_asks_for_services_and_for_servers_in_turn(cores: usize) {
-        let certificates = Certificates::new();
-        let node = Rollcall::with(certificates.with_client_tls(Options::cores(cores)));
-        let at = node.addresses.session;
-        assert_eq!(put(at, "10.0.0.1:80", "").status, 200);
-        let paths = [SHOP, "/livez", "/api/servers/query", "/v1/services", "/v1/openapi.json", "/livez", SHOP];
+/// The Nacos port is off here, so the session port serves both APIs, from different executors.
+fn one_connection_asks_for_services_and_for_servers_in_turn(cores: usize) {
+    let certificates = Certificates::new();
+    let node = Rollcall::with(certificates.with_client_tls(Options::cores(cores)));
+    let at = node.addresses.session;
+    assert_eq!(put(at, "10.0.0.1:80", "").status, 200);
+    let paths = [
+        SHOP,
+        "/livez",
+        "/api/servers/query",
+        "/v1/services",
+        "/v1/openapi.json",
+        "/livez",
+        SHOP,
+    ];
 
-        for scheme in ["http", "https"] {
-            let mut curl = Command::new("curl");
-            curl.args(["--silent", "--write-out", "%{stderr}%{http_code} %{num_connects},"]);
-            curl.arg("--cacert").arg(certificates.file("nodes-ca.pem"));
-            curl.arg("--cert").arg(certificates.file("client.pem"));
-            curl.arg("--key").arg(certificates.file("client.key"));
-            curl.args(paths.map(|path| format!("{scheme}://{at}{path}")));
-            let asked = curl.output().expect("curl runs");
+    for scheme in ["http", "https"] {
+        let mut curl = Command::new("curl");
+        curl.args([
+            "--silent",
+            "--write-out",
+            "%{stderr}%{http_code} %{num_connects},",
+        ]);
+        curl.arg("--cacert").arg(certificates.file("nodes-ca.pem"));
+        curl.arg("--cert").arg(certificates.file("client.pem"));
+        curl.arg("--key").arg(certificates.file("client.key"));
+        curl.args(paths.map(|path| format!("{scheme}://{at}{path}")));
+        let asked = curl.output().expect("curl runs");
 
-            let answers = String::from_utf8_lossy(&asked.stderr).into_owned();
-            assert_eq!(answers, "200 1,200 0,200 0,200 0,200 0,200 0,200 0,", "{scheme}");
-            let said = String::from_utf8_lossy(&asked.stdout).into_owned();
-            assert_eq!(said.matches("10.0.0.1:80").count(), 2, "{said}");
-        }
+        let answers = String::from_utf8_lossy(&asked.stderr).into_owned();
+        assert_eq!(
+            answers, "200 1,200 0,200 0,200 0,200 0,200 0,200 0,",
+            "{scheme}"
+        );
+        let said = String::from_utf8_lossy(&asked.stdout).into_owned();
+        assert_eq!(said.matches("10.0.0.1:80").count(), 2, "{said}");
     }
 }
+on_one_and_two_cores!(one_connection_asks_for_services_and_for_servers_in_turn);
 
 /// Registers over both APIs, revalidates a compressed list, and changes a setting.
 const FETCH_SCRIPT: &str = r#"

@@ -38,51 +38,60 @@ fn a_client_whose_connection_is_refused_comes_back_when_there_is_room() {
     }
 }
 
-on_one_and_two_cores! {
-    fn what_can_never_be_taken_is_asked_once_by_every_published_client(cores: usize) {
-        let node = Rollcall::start(cores);
-        let of = |kind: &_| SimClient::connected_to(*kind, &node);
-        let mut clients: Vec<SimClient> = EVERY_CLIENT.iter().map(of).collect();
-        let long = Text::from("x".repeat(5_000));
+fn what_can_never_be_taken_is_asked_once_by_every_published_client(cores: usize) {
+    let node = Rollcall::start(cores);
+    let of = |kind: &_| SimClient::connected_to(*kind, &node);
+    let mut clients: Vec<SimClient> = EVERY_CLIENT.iter().map(of).collect();
+    let long = Text::from("x".repeat(5_000));
 
-        for client in &mut clients {
-            client.subscribe("watch", "service", "zone");
-            client.list("watch");
-            client.publish("long", long.clone(), &[]);
-        }
-        let asked = clients.len() as u64;
-        eventually("each has asked", || node.metric(TOO_LONG) >= asked);
-        // A client that retries does so twice a second.
-        for client in &mut clients {
-            client.lists_during("watch", Duration::from_millis(500));
-        }
-
-        assert_eq!(node.metric(TOO_LONG), asked);
-        let lines = node.logged("request refused (repeats from this address are counted, not logged)");
-        assert!((1..=cores).contains(&lines.len()), "{lines:?}");
-        assert_eq!((&lines[0]["service"], &lines[0]["app"]), (&"x".repeat(256).into(), &"tests".into()));
-        assert!(lines[0]["reason"].as_str().is_some_and(|reason| reason.contains("1024")));
+    for client in &mut clients {
+        client.subscribe("watch", "service", "zone");
+        client.list("watch");
+        client.publish("long", long.clone(), &[]);
+    }
+    let asked = clients.len() as u64;
+    eventually("each has asked", || node.metric(TOO_LONG) >= asked);
+    // A client that retries does so twice a second.
+    for client in &mut clients {
+        client.lists_during("watch", Duration::from_millis(500));
     }
 
-    fn what_an_earlier_publisher_keeps_out_is_taken_when_that_is_gone(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).set("session.list_bytes_max", 1 << 20));
-        let of = |kind: &_| SimClient::connected_to(*kind, &node);
-        let clients: Vec<SimClient> = ONE_OF_EACH.iter().map(of).collect();
-        for mut client in clients {
-            let mut first = node.client();
-            let [earlier, large] = ["x", "y"].map(|it| [Text::from(it.repeat(600_000))]);
-            let registration = Registration::new("service", "first");
-            first.register_ok(&registration.publish(Some(&earlier)));
-            let refused = node.metric(REFUSED);
+    assert_eq!(node.metric(TOO_LONG), asked);
+    let lines = node.logged("request refused (repeats from this address are counted, not logged)");
+    assert!((1..=cores).contains(&lines.len()), "{lines:?}");
+    assert_eq!(
+        (&lines[0]["service"], &lines[0]["app"]),
+        (&"x".repeat(256).into(), &"tests".into())
+    );
+    assert!(
+        lines[0]["reason"]
+            .as_str()
+            .is_some_and(|reason| reason.contains("1024"))
+    );
+}
+on_one_and_two_cores!(what_can_never_be_taken_is_asked_once_by_every_published_client);
 
-            client.publish("mine", "service", &large);
-            eventually("it has asked and asked again", || node.metric(REFUSED) >= refused + 2);
-            first.close();
+fn what_an_earlier_publisher_keeps_out_is_taken_when_that_is_gone(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).set("session.list_bytes_max", 1 << 20));
+    let of = |kind: &_| SimClient::connected_to(*kind, &node);
+    let clients: Vec<SimClient> = ONE_OF_EACH.iter().map(of).collect();
+    for mut client in clients {
+        let mut first = node.client();
+        let [earlier, large] = ["x", "y"].map(|it| [Text::from(it.repeat(600_000))]);
+        let registration = Registration::new("service", "first");
+        first.register_ok(&registration.publish(Some(&earlier)));
+        let refused = node.metric(REFUSED);
 
-            client.subscribe("watch", "service", "zone");
-            client.lists_until_strings("watch", &large);
-            client.unregister("mine");
-            client.lists_until("watch", |seen| seen.zones.is_empty());
-        }
+        client.publish("mine", "service", &large);
+        eventually("it has asked and asked again", || {
+            node.metric(REFUSED) >= refused + 2
+        });
+        first.close();
+
+        client.subscribe("watch", "service", "zone");
+        client.lists_until_strings("watch", &large);
+        client.unregister("mine");
+        client.lists_until("watch", |seen| seen.zones.is_empty());
     }
 }
+on_one_and_two_cores!(what_an_earlier_publisher_keeps_out_is_taken_when_that_is_gone);

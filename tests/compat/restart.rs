@@ -52,32 +52,33 @@ fn survives(cores: usize, end: impl Fn(&mut Rollcall)) {
     );
 }
 
-on_one_and_two_cores! {
-    fn clients_survive_a_restart_in_order(cores: usize) {
-        survives(cores, |node| assert_eq!(node.stop().code(), Some(0)));
-    }
-
-    fn clients_survive_a_crash(cores: usize) {
-        survives(cores, |node| {
-            node.wait_for_journal();
-            node.kill();
-        });
-    }
-
-    fn a_configuration_value_is_told_again_after_the_clients_come_back(cores: usize) {
-        use rollcall_tests::{ClientKind, Relay};
-        let node = Rollcall::start(cores);
-        let relay = Relay::to(node.addresses);
-        let mut client = SimClient::start(ClientKind::Java("6.5.6"));
-        client.connect(relay.endpoint, "DEFAULT_ZONE", None);
-        client.configure("setting", "setting");
-        assert_eq!(client.config("setting"), None);
-        node.put_config("setting", 1, "before");
-        client.config_until("setting", Some("before"));
-
-        relay.cut_clients();
-        node.put_config("setting", 2, "meanwhile");
-
-        client.config_until("setting", Some("meanwhile"));
-    }
+fn clients_survive_a_restart_in_order(cores: usize) {
+    survives(cores, |node| assert_eq!(node.stop().code(), Some(0)));
 }
+on_one_and_two_cores!(clients_survive_a_restart_in_order);
+
+fn clients_survive_a_crash(cores: usize) {
+    survives(cores, |node| {
+        node.wait_for_journal();
+        node.kill();
+    });
+}
+on_one_and_two_cores!(clients_survive_a_crash);
+
+fn a_configuration_value_is_told_again_after_the_clients_come_back(cores: usize) {
+    use rollcall_tests::{ClientKind, Relay};
+    let node = Rollcall::start(cores);
+    let relay = Relay::to(node.addresses);
+    let mut client = SimClient::start(ClientKind::Java("6.5.6"));
+    client.connect(relay.endpoint, "DEFAULT_ZONE", None);
+    client.configure("setting", "setting");
+    assert_eq!(client.config("setting"), None);
+    node.put_config("setting", 1, "before");
+    client.config_until("setting", Some("before"));
+
+    relay.cut_clients();
+    node.put_config("setting", 2, "meanwhile");
+
+    client.config_until("setting", Some("meanwhile"));
+}
+on_one_and_two_cores!(a_configuration_value_is_told_again_after_the_clients_come_back);

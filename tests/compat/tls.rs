@@ -23,55 +23,76 @@ fn node(cores: usize, certificates: &Certificates) -> Rollcall {
     Rollcall::with(certificates.with_client_tls(options))
 }
 
-on_one_and_two_cores! {
-    fn published_clients_find_each_other_where_nothing_is_said_in_the_clear(cores: usize) {
-        let certificates = Certificates::new();
-        let node = node(cores, &certificates);
-        let tunnel = Tunnel::to(&node.addresses, &certificates);
-        let mut clients = Vec::new();
-        for kind in OF_NACOS {
-            clients.push(certificates.client(kind, &node));
-        }
-        for kind in OF_SOFAREGISTRY {
-            let mut client = SimClient::start(kind);
-            client.connect(tunnel.endpoint, "DEFAULT_ZONE", None);
-            clients.push(client);
-        }
-        let (of_nacos, of_sofaregistry) = clients.split_at_mut(OF_NACOS.len());
-        of_nacos.iter_mut().for_each(|client| client.subscribe("sees", "shop", ""));
-        of_sofaregistry.iter_mut().for_each(|client| client.subscribe("sees", "shop", "dataCenter"));
+fn published_clients_find_each_other_where_nothing_is_said_in_the_clear(cores: usize) {
+    let certificates = Certificates::new();
+    let node = node(cores, &certificates);
+    let tunnel = Tunnel::to(&node.addresses, &certificates);
+    let mut clients = Vec::new();
+    for kind in OF_NACOS {
+        clients.push(certificates.client(kind, &node));
+    }
+    for kind in OF_SOFAREGISTRY {
+        let mut client = SimClient::start(kind);
+        client.connect(tunnel.endpoint, "DEFAULT_ZONE", None);
+        clients.push(client);
+    }
+    let (of_nacos, of_sofaregistry) = clients.split_at_mut(OF_NACOS.len());
+    of_nacos
+        .iter_mut()
+        .for_each(|client| client.subscribe("sees", "shop", ""));
+    of_sofaregistry
+        .iter_mut()
+        .for_each(|client| client.subscribe("sees", "shop", "dataCenter"));
 
-        for (number, client) in (1..).zip(&mut clients) {
-            client.publish("serves", "shop", &[format!("10.0.0.{number}:80?version=1").into()]);
-        }
-
-        let all: Vec<_> = (1..=clients.len()).map(|number| format!("10.0.0.{number}:80?version=1")).collect();
-        for client in &mut clients {
-            client.lists_until_strings("sees", &all);
-        }
-        assert_eq!(node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"), 0);
-        assert!(node.metric("rollcall_tls_connections_total{outcome=\"opened\"}") >= clients.len() as u64);
-        clients.pop().expect("some").kill();
-        clients[0].lists_until_strings("sees", &all[..all.len() - 1]);
+    for (number, client) in (1..).zip(&mut clients) {
+        client.publish(
+            "serves",
+            "shop",
+            &[format!("10.0.0.{number}:80?version=1").into()],
+        );
     }
 
-    fn who_speaks_in_the_clear_or_shows_nothing_hears_nothing(cores: usize) {
-        let certificates = Certificates::new();
-        let node = node(cores, &certificates);
-
-        let mut plain = TcpStream::connect(node.addresses.bolt).expect("it listens");
-        plain.write_all(&[1, 0, 1, 0]).expect("room");
-        assert!(!matches!(plain.read(&mut [0; 1]), Ok(1..)));
-        assert_eq!(node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"), 1);
-
-        // This client trusts the node but presents no certificate.
-        let mut curl = std::process::Command::new("curl");
-        curl.args(["--silent", "--show-error", "--cacert"]).arg(certificates.file("nodes-ca.pem"));
-        let asked = curl.arg(format!("https://{}/livez", node.addresses.session)).output();
-        let said = String::from_utf8_lossy(&asked.expect("curl runs").stderr).into_owned();
-        assert!(said.contains("certificate required"), "{said}");
+    let all: Vec<_> = (1..=clients.len())
+        .map(|number| format!("10.0.0.{number}:80?version=1"))
+        .collect();
+    for client in &mut clients {
+        client.lists_until_strings("sees", &all);
     }
+    assert_eq!(
+        node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"),
+        0
+    );
+    assert!(
+        node.metric("rollcall_tls_connections_total{outcome=\"opened\"}") >= clients.len() as u64
+    );
+    clients.pop().expect("some").kill();
+    clients[0].lists_until_strings("sees", &all[..all.len() - 1]);
 }
+on_one_and_two_cores!(published_clients_find_each_other_where_nothing_is_said_in_the_clear);
+
+fn who_speaks_in_the_clear_or_shows_nothing_hears_nothing(cores: usize) {
+    let certificates = Certificates::new();
+    let node = node(cores, &certificates);
+
+    let mut plain = TcpStream::connect(node.addresses.bolt).expect("it listens");
+    plain.write_all(&[1, 0, 1, 0]).expect("room");
+    assert!(!matches!(plain.read(&mut [0; 1]), Ok(1..)));
+    assert_eq!(
+        node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"),
+        1
+    );
+
+    // This client trusts the node but presents no certificate.
+    let mut curl = std::process::Command::new("curl");
+    curl.args(["--silent", "--show-error", "--cacert"])
+        .arg(certificates.file("nodes-ca.pem"));
+    let asked = curl
+        .arg(format!("https://{}/livez", node.addresses.session))
+        .output();
+    let said = String::from_utf8_lossy(&asked.expect("curl runs").stderr).into_owned();
+    assert!(said.contains("certificate required"), "{said}");
+}
+on_one_and_two_cores!(who_speaks_in_the_clear_or_shows_nothing_hears_nothing);
 
 /// The Rust client can verify the node's certificate but cannot present one.
 #[test]

@@ -64,28 +64,23 @@ pub const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
 /// How long a test waits for a close or an exit that is due within seconds. Shorter than the default idle timeout, which would close any connection.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Generates two tests for each scenario, with one core and with two, because messages take
-/// different paths in each case.
+/// Generates two tests from a function that takes the number of cores, because messages take
+/// different paths with one core and with two.
 #[macro_export]
 macro_rules! on_one_and_two_cores {
-    ($($(#[$doc:meta])* fn $name:ident($cores:ident: usize) $body:block)+) => {$(
-        mod $name {
-            use super::*;
-
-            $(#[$doc])*
-            fn scenario($cores: usize) $body
-
+    ($scenario:ident) => {
+        mod $scenario {
             #[test]
             fn on_one_core() {
-                scenario(1);
+                super::$scenario(1);
             }
 
             #[test]
             fn on_two_cores() {
-                scenario(2);
+                super::$scenario(2);
             }
         }
-    )+};
+    };
 }
 
 /// Polls until a condition holds. Use it only for state that produces no event to wait for, such as

@@ -252,137 +252,165 @@ fn a_disk_is_reported_as_slow_only_if_it_stays_slow() {
     heals(&node);
 }
 
-on_one_and_two_cores! {
-    fn a_full_disk_stops_no_push_and_heals_once_there_is_room(cores: usize) {
-        let disk = SimDisk::mount();
-        let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
-        let (mut publisher, mut observer) = (node.client(), observer(&node));
-        pass(1, &mut publisher, &mut observer);
+fn a_full_disk_stops_no_push_and_heals_once_there_is_room(cores: usize) {
+    let disk = SimDisk::mount();
+    let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
+    let (mut publisher, mut observer) = (node.client(), observer(&node));
+    pass(1, &mut publisher, &mut observer);
 
-        disk.fill();
-        (2..=4).for_each(|round| drop(pass(round, &mut publisher, &mut observer)));
-        assert_says_no_room(&node);
-        pass(5, &mut publisher, &mut observer);
+    disk.fill();
+    (2..=4).for_each(|round| drop(pass(round, &mut publisher, &mut observer)));
+    assert_says_no_room(&node);
+    pass(5, &mut publisher, &mut observer);
 
-        disk.make_room();
-        heals(&node);
-        // Both the changes made while the disk was full and later ones survive a crash.
-        let shown = pass(6, &mut publisher, &mut observer);
-        node.wait_for_journal();
-        survives_a_crash(&mut node, 6, &shown);
-    }
-
-    fn what_came_while_the_disk_was_full_is_on_it_when_it_has_healed(cores: usize) {
-        let disk = SimDisk::mount();
-        let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
-        let (mut publisher, mut observer) = (node.client(), observer(&node));
-        pass(1, &mut publisher, &mut observer);
-
-        disk.fill();
-        let shown = (2..=4).map(|round| pass(round, &mut publisher, &mut observer)).last();
-        assert_says_no_room(&node);
-        disk.make_room();
-        heals(&node);
-
-        survives_a_crash(&mut node, 4, &shown.expect("three rounds"));
-    }
-
-    fn a_disk_that_fails_to_sync_stops_no_push_and_heals_once_it_can(cores: usize) {
-        let disk = ThinDisk::mount();
-        let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
-        let (mut publisher, mut observer) = (node.client(), observer(&node));
-        pass(1, &mut publisher, &mut observer);
-
-        disk.behind.fill();
-        let mut rounds = 2..;
-        let mut pass = || {
-            let round = rounds.next().expect("without end");
-            assert!(round < 10_000, "this would take more than is behind the disk");
-            (round, pass(round, &mut publisher, &mut observer))
-        };
-        while !says_no_room(&node) {
-            pass();
-        }
-        pass();
-
-        disk.behind.make_room();
-        heals(&node);
-        let (round, shown) = pass();
-        node.wait_for_journal();
-        node.kill();
-        disk.remount();
-        node.restart();
-        shows_again(&node, round, &shown);
-    }
-
-    fn a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated(cores: usize) {
-        let disk = SimDisk::mount();
-        let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
-        let (mut publisher, mut before) = (node.client(), observer(&node));
-        pass(1, &mut publisher, &mut before);
-        disk.fill();
-        let shown = (2..=4).map(|round| pass(round, &mut publisher, &mut before)).last();
-        assert_says_no_room(&node);
-        let marks = || (0..cores).filter(|core| disk.data_dir().join(format!("journal/0/{core}/gap")).exists()).count();
-        eventually("each shard is marked", || marks() == cores);
-
-        node.kill();
-        drop(publisher);
-        disk.make_room();
-        node.restart();
-
-        assert_eq!(node.metric("rollcall_journal_gaps"), cores as u64);
-        let mut after = observer(&node);
-        let mut publisher = node.client();
-        publisher.publish_all(&services(), "a", 4, &value(4));
-        let again = after.lists_until(&services(), &[&value(4)]);
-        assert_eq!(again.len(), SERVICES, "none was shown the lists of before");
-        for list in again {
-            let shown = shown.iter().flatten().rfind(|shown| shown.data_id == list.data_id);
-            assert!(shown.is_some_and(|shown| shown.version < list.version), "{shown:?} before {list:?}");
-        }
-        eventually("nothing is missing any more", || marks() == 0);
-    }
-
-    fn a_disk_that_the_journal_fills_by_itself_heals(cores: usize) {
-        let disk = SimDisk::mount();
-        let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
-        let (mut publisher, mut observer) = (node.client(), observer(&node));
-        // The log's size limit is far larger than this disk.
-        let mut rounds = 1..;
-        let mut pass = || {
-            let round = rounds.next().expect("without end");
-            assert!(round < 2_000, "this would take more than the disk has");
-            (round, pass(round, &mut publisher, &mut observer))
-        };
-        while node.logged("journal degraded; pushes continue without it").is_empty() {
-            pass();
-        }
-
-        heals(&node);
-        let (round, shown) = pass();
-        node.wait_for_journal();
-        survives_a_crash(&mut node, round, &shown);
-    }
-
-    fn a_start_on_a_full_disk_serves_what_is_there(cores: usize) {
-        let disk = SimDisk::mount();
-        let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
-        let (mut publisher, mut before) = (node.client(), observer(&node));
-        let shown = pass(1, &mut publisher, &mut before);
-        node.wait_for_journal();
-
-        node.kill();
-        disk.fill();
-        node.restart();
-
-        assert_says_no_room(&node);
-        let mut after = observer(&node);
-        assert_eq!(after.lists_until(&services(), &[&value(1)]).len(), SERVICES);
-        let mut publisher = node.client();
-        pass(2, &mut publisher, &mut after);
-        disk.make_room();
-        heals(&node);
-        survives_a_crash(&mut node, 2, &shown);
-    }
+    disk.make_room();
+    heals(&node);
+    // Both the changes made while the disk was full and later ones survive a crash.
+    let shown = pass(6, &mut publisher, &mut observer);
+    node.wait_for_journal();
+    survives_a_crash(&mut node, 6, &shown);
 }
+on_one_and_two_cores!(a_full_disk_stops_no_push_and_heals_once_there_is_room);
+
+fn what_came_while_the_disk_was_full_is_on_it_when_it_has_healed(cores: usize) {
+    let disk = SimDisk::mount();
+    let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
+    let (mut publisher, mut observer) = (node.client(), observer(&node));
+    pass(1, &mut publisher, &mut observer);
+
+    disk.fill();
+    let shown = (2..=4)
+        .map(|round| pass(round, &mut publisher, &mut observer))
+        .last();
+    assert_says_no_room(&node);
+    disk.make_room();
+    heals(&node);
+
+    survives_a_crash(&mut node, 4, &shown.expect("three rounds"));
+}
+on_one_and_two_cores!(what_came_while_the_disk_was_full_is_on_it_when_it_has_healed);
+
+fn a_disk_that_fails_to_sync_stops_no_push_and_heals_once_it_can(cores: usize) {
+    let disk = ThinDisk::mount();
+    let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
+    let (mut publisher, mut observer) = (node.client(), observer(&node));
+    pass(1, &mut publisher, &mut observer);
+
+    disk.behind.fill();
+    let mut rounds = 2..;
+    let mut pass = || {
+        let round = rounds.next().expect("without end");
+        assert!(
+            round < 10_000,
+            "this would take more than is behind the disk"
+        );
+        (round, pass(round, &mut publisher, &mut observer))
+    };
+    while !says_no_room(&node) {
+        pass();
+    }
+    pass();
+
+    disk.behind.make_room();
+    heals(&node);
+    let (round, shown) = pass();
+    node.wait_for_journal();
+    node.kill();
+    disk.remount();
+    node.restart();
+    shows_again(&node, round, &shown);
+}
+on_one_and_two_cores!(a_disk_that_fails_to_sync_stops_no_push_and_heals_once_it_can);
+
+fn a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated(cores: usize) {
+    let disk = SimDisk::mount();
+    let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
+    let (mut publisher, mut before) = (node.client(), observer(&node));
+    pass(1, &mut publisher, &mut before);
+    disk.fill();
+    let shown = (2..=4)
+        .map(|round| pass(round, &mut publisher, &mut before))
+        .last();
+    assert_says_no_room(&node);
+    let marks = || {
+        (0..cores)
+            .filter(|core| {
+                disk.data_dir()
+                    .join(format!("journal/0/{core}/gap"))
+                    .exists()
+            })
+            .count()
+    };
+    eventually("each shard is marked", || marks() == cores);
+
+    node.kill();
+    drop(publisher);
+    disk.make_room();
+    node.restart();
+
+    assert_eq!(node.metric("rollcall_journal_gaps"), cores as u64);
+    let mut after = observer(&node);
+    let mut publisher = node.client();
+    publisher.publish_all(&services(), "a", 4, &value(4));
+    let again = after.lists_until(&services(), &[&value(4)]);
+    assert_eq!(again.len(), SERVICES, "none was shown the lists of before");
+    for list in again {
+        let shown = shown
+            .iter()
+            .flatten()
+            .rfind(|shown| shown.data_id == list.data_id);
+        assert!(
+            shown.is_some_and(|shown| shown.version < list.version),
+            "{shown:?} before {list:?}"
+        );
+    }
+    eventually("nothing is missing any more", || marks() == 0);
+}
+on_one_and_two_cores!(a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated);
+
+fn a_disk_that_the_journal_fills_by_itself_heals(cores: usize) {
+    let disk = SimDisk::mount();
+    let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
+    let (mut publisher, mut observer) = (node.client(), observer(&node));
+    // The log's size limit is far larger than this disk.
+    let mut rounds = 1..;
+    let mut pass = || {
+        let round = rounds.next().expect("without end");
+        assert!(round < 2_000, "this would take more than the disk has");
+        (round, pass(round, &mut publisher, &mut observer))
+    };
+    while node
+        .logged("journal degraded; pushes continue without it")
+        .is_empty()
+    {
+        pass();
+    }
+
+    heals(&node);
+    let (round, shown) = pass();
+    node.wait_for_journal();
+    survives_a_crash(&mut node, round, &shown);
+}
+on_one_and_two_cores!(a_disk_that_the_journal_fills_by_itself_heals);
+
+fn a_start_on_a_full_disk_serves_what_is_there(cores: usize) {
+    let disk = SimDisk::mount();
+    let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
+    let (mut publisher, mut before) = (node.client(), observer(&node));
+    let shown = pass(1, &mut publisher, &mut before);
+    node.wait_for_journal();
+
+    node.kill();
+    disk.fill();
+    node.restart();
+
+    assert_says_no_room(&node);
+    let mut after = observer(&node);
+    assert_eq!(after.lists_until(&services(), &[&value(1)]).len(), SERVICES);
+    let mut publisher = node.client();
+    pass(2, &mut publisher, &mut after);
+    disk.make_room();
+    heals(&node);
+    survives_a_crash(&mut node, 2, &shown);
+}
+on_one_and_two_cores!(a_start_on_a_full_disk_serves_what_is_there);

@@ -194,17 +194,15 @@ fn assert_status_shows_this_build(node: &Rollcall, node_count: usize) {
     });
 }
 
-on_one_and_two_cores! {
-    fn the_data_directory_of_a_standalone_node_opens_whole(cores: usize) {
-        assert_standalone_nodes_open_whole("single", cores);
-    }
+fn the_data_directory_of_a_standalone_node_opens_whole(cores: usize) {
+    assert_standalone_nodes_open_whole("single", cores);
 }
+on_one_and_two_cores!(the_data_directory_of_a_standalone_node_opens_whole);
 
-on_one_and_two_cores! {
-    fn the_data_directory_of_a_standalone_node_opens_whole_after_a_power_loss(cores: usize) {
-        assert_standalone_nodes_open_whole("single-killed", cores);
-    }
+fn the_data_directory_of_a_standalone_node_opens_whole_after_a_power_loss(cores: usize) {
+    assert_standalone_nodes_open_whole("single-killed", cores);
 }
+on_one_and_two_cores!(the_data_directory_of_a_standalone_node_opens_whole_after_a_power_loss);
 
 #[test]
 fn the_data_directories_of_a_three_node_cluster_open_whole() {
