@@ -10,8 +10,6 @@ use rollcall_tests::raw::RawClient;
 use rollcall_tests::{Cluster, Random, Registration, Rollcall, WAIT_TIMEOUT, cpu, http};
 use serde_json::json;
 
-use rollcall_tests::cluster_checks::wait_until_settled;
-
 const CLIENTS: usize = 100;
 const SERVICE: &str = "moving";
 
@@ -74,7 +72,6 @@ fn named(node: &Rollcall) -> Vec<SocketAddr> {
 fn a_new_node_gets_its_part_of_the_clients_each_moves_once_and_nobody_is_shown_less() {
     let cluster = Cluster::new().set("session.balance_after_ms", 1_000);
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let server = |number: usize| nodes[number % 3].addresses.bolt;
     let mut providers: Vec<_> = (0..CLIENTS)
         .map(|number| Provider::new(number, server(number)))
@@ -168,7 +165,6 @@ impl NacosClients {
 fn smart_reload_on_any_node_pairs_heavy_nodes_with_light_ones() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     wait_until_healthy(&nodes);
     let mut clients = NacosClients::connect(&nodes, [0, 10, 20]);
     let ask = |node: usize, method, path: &str| {
@@ -198,7 +194,6 @@ fn smart_reload_on_any_node_pairs_heavy_nodes_with_light_ones() {
 fn a_small_cluster_becomes_even_by_itself() {
     let cluster = Cluster::new().set("session.balance_after_ms", 1_000);
     let nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
 
     let mut clients = NacosClients::connect(&nodes, [0, 10, 20]);
     cpu::release();

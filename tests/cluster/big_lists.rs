@@ -162,7 +162,6 @@ fn a_stored_list_above_the_limit_is_refused_and_never_cut() {
     client.register_ok(&registration.publish(Some(&values)));
     client.register_ok(&Registration::new("shop", "s").subscribe("zone"));
     client.list_until(|list| list.strings().len() == values.len());
-    node.wait_for_journal();
     node.kill();
 
     let node = Rollcall::on(with_small_limit(), folder.path());

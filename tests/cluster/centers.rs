@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::{
     Certificates, Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http,
 };
@@ -82,7 +81,6 @@ fn each_center_is_shown_and_one_that_is_lost_stays_as_it_was(cores: usize) {
     name(&east, "south", &[south.addresses.bolt]);
     subscriber.sees("south", &["in south"]);
 
-    west.wait_for_journal();
     west.kill();
 
     let health = || http::get(east.addresses.meta, "/readyz").body;
@@ -165,8 +163,6 @@ fn a_center_of_the_configuration_is_followed_wherever_its_servers_go_until_opera
 {
     let west = Cluster::new().set("node.data_center", "west");
     let mut nodes = west.start_all();
-    // The first server list must name more than the node that is killed.
-    wait_until_settled(&nodes);
     let tells = nodes[0].addresses.session;
     let options = Options::cores(1).set("node.data_center", "east");
     let mut east =
@@ -181,7 +177,7 @@ fn a_center_of_the_configuration_is_followed_wherever_its_servers_go_until_opera
     subscriber.sees("west", &["in west"]);
 
     // If the killed node is also the discovery endpoint, its last server list stays in use.
-    nodes[taken].kill();
+    nodes[taken].kill_now();
 
     let _more = publish(&nodes[other], "more in west");
     subscriber.sees("west", &["in west", "more in west"]);
@@ -196,7 +192,8 @@ fn a_center_of_the_configuration_is_followed_wherever_its_servers_go_until_opera
 #[test]
 fn another_server_of_a_center_takes_the_place_of_one_that_dies() {
     let west = Cluster::new().set("node.data_center", "west");
-    let mut nodes = west.start_all();
+    // A cluster that reports itself ready survives the loss of a node.
+    let mut nodes = west.start_unsettled(|_, options| options);
     let east = center("east", 1);
     let servers: Vec<_> = nodes.iter().map(|node| node.addresses.bolt).collect();
     name(&east, "west", &servers);
@@ -209,7 +206,7 @@ fn another_server_of_a_center_takes_the_place_of_one_that_dies() {
     let _there = publish(&nodes[other], "in west");
     subscriber.sees("west", &["in west"]);
 
-    nodes[taken].kill();
+    nodes[taken].kill_now();
 
     let _more = publish(&nodes[other], "more in west");
     subscriber.sees("west", &["in west", "more in west"]);

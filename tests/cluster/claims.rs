@@ -54,7 +54,6 @@ fn who_died_with_the_node_and_came_back_under_another_id_is_listed_once(cores: u
     publish(&mut provider, "site", "stays away", "10.0.0.1:12201");
     assert_eq!(listed(&node, "site", 2).len(), 2);
 
-    node.wait_for_journal();
     node.kill();
     node.restart();
     let mut provider = node.client();

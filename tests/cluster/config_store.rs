@@ -2,7 +2,6 @@
 
 mod releases;
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
+use rollcall_tests::cluster::leader;
 use rollcall_tests::http::{self, Reply};
 use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{Cluster, Options, Rollcall, eventually};
@@ -42,19 +42,6 @@ fn content(node: &Rollcall, data_id: &str) -> Json {
     read(node.addresses.meta, data_id)["content"].take()
 }
 
-fn leader(nodes: &[Rollcall]) -> usize {
-    let leader = Cell::new(None);
-    eventually("a node leads", || {
-        leader.set(
-            nodes
-                .iter()
-                .position(|it| it.metric("rollcall_raft_leads") == 1),
-        );
-        leader.get().is_some()
-    });
-    leader.get().expect("it was found")
-}
-
 fn session_node(cluster: &Cluster) -> Rollcall {
     Rollcall::with(
         cluster
@@ -83,7 +70,7 @@ fn a_single_node_keeps_acknowledged_entries_through_a_kill_and_brings_them_into_
         http::post(at, "/api/config/delete?dataId=e0", "{}").status,
         200
     );
-    node.kill();
+    node.kill_now();
 
     node.restart();
     let file = || std::fs::read(directory.join("operators.redb")).expect("the settings file");
@@ -167,7 +154,7 @@ fn compare_and_set_has_one_winner_through_a_leader_kill_and_entries_stay_readabl
         let start = |(client, at)| scope.spawn(move || race.run(client, at));
         let clients: Vec<_> = targets.enumerate().map(start).collect();
         race.wait_for_more();
-        first_leader.kill();
+        first_leader.kill_now();
         race.wait_for_more();
         drop(finish);
         clients
@@ -185,7 +172,7 @@ fn compare_and_set_has_one_winner_through_a_leader_kill_and_entries_stay_readabl
         assert_eq!(words.contains(word.as_str()), *status == 200, "{word}");
     }
 
-    nodes[0].kill();
+    nodes[0].kill_now();
     eventually("there is no leader", || {
         nodes[1].metric("rollcall_raft_has_leader") == 0
     });
@@ -195,7 +182,7 @@ fn compare_and_set_has_one_winner_through_a_leader_kill_and_entries_stay_readabl
     );
     // Not even an unchanged value is acknowledged, because this replica may be behind.
     assert_eq!(try_set(&nodes[1], "end", "reached").status, 503);
-    nodes[2].kill();
+    nodes[2].kill_now();
     let options = cluster
         .non_meta_options("session")
         .set("node.roles", "session");
@@ -252,7 +239,7 @@ fn nodes_catch_up_with_a_large_store_whose_log_was_compacted_by_size() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     let writer = nodes.remove(leader(&nodes));
-    nodes[0].kill();
+    nodes[0].kill_now();
 
     // The first write is accepted, because the leader has seen the release of the node that is down.
     for number in 0..WRITES {

@@ -6,10 +6,10 @@ use std::net::{Ipv4Addr, Shutdown, SocketAddr, UdpSocket};
 
 use rollcall_core::limits;
 use rollcall_tests::access::add_key;
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::dns::RecordType::{A, NS, SRV, TXT};
 use rollcall_tests::dns::ResponseCode::{NXDomain, NoError, Refused};
 use rollcall_tests::dns::{DnsPort, DnsStream, decode, encode_query, sorted_answers, with_edns};
-use rollcall_tests::program::free_port;
 use rollcall_tests::{Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http};
 
 fn publish(client: &mut RawClient, service: &str, values: &[impl AsRef<str>]) {
@@ -65,18 +65,11 @@ on_one_and_two_cores!(a_raw_query_over_tcp_finds_a_provider_while_it_is_connecte
 fn a_cluster_resolves_every_spelling_and_keeps_similar_names_apart() {
     let cluster = Cluster::new();
     let dns = DnsPort(free_port(Ipv4Addr::LOCALHOST));
-    let nodes = std::thread::scope(|scope| {
-        let others = [1, 2].map(|index| {
-            let cluster = &cluster;
-            scope.spawn(move || cluster.start(index))
-        });
-        let first = Rollcall::on(
-            cluster.options(0).set("dns.listen", dns.0),
-            &cluster.data_dir(0),
-        );
-        (first, others.map(|it| it.join().expect("the node starts")))
+    let nodes = cluster.start_all_with(|index, options| match index {
+        0 => options.set("dns.listen", dns.0),
+        _ => options,
     });
-    let mut client = nodes.1[0].client();
+    let mut client = nodes[1].client();
     publish(&mut client, "com.example.Echo", &["10.0.0.1:80"]);
     publish(&mut client, "com.example.echo", &["10.0.0.2:80"]);
 

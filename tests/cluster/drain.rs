@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
+use rollcall_tests::cluster::leader;
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
 };
@@ -158,10 +159,9 @@ fn entry_of(node: &Rollcall, member: &Rollcall) -> Option<Json> {
 
 /// Waits for the slots to settle, then takes the leader or a follower out of `nodes`.
 fn take_node(nodes: &mut Vec<Rollcall>, is_leader: bool) -> Rollcall {
-    wait_until_settled(nodes);
-    let has_role = |node: &Rollcall| (node.metric("rollcall_raft_leads") == 1) == is_leader;
-    eventually("a node has the role", || nodes.iter().any(has_role));
-    nodes.remove(nodes.iter().position(has_role).unwrap_or(0))
+    let leader = leader(nodes);
+    let follower = usize::from(leader == 0);
+    nodes.remove(if is_leader { leader } else { follower })
 }
 
 fn begin_drain(node: &Rollcall) {
@@ -231,10 +231,7 @@ fn the_last_of_two_nodes_serves_every_slot() {
     for is_leader in [true, false] {
         let mut cluster = Cluster::new().set("session.drain_ms", 0);
         cluster.peer_addresses.truncate(2);
-        let mut nodes = std::thread::scope(|scope| {
-            let first = scope.spawn(|| cluster.start(0));
-            vec![cluster.start(1), first.join().expect("it starts")]
-        });
+        let mut nodes = cluster.start_all();
         let mut stopping = take_node(&mut nodes, is_leader);
         let mut client = publisher(&nodes[0], "before");
         let mut watching = subscribers(&nodes);
@@ -260,7 +257,7 @@ fn a_cluster_node_stops_on_a_second_signal_and_without_a_leader() {
     begin_drain(&hurried);
 
     assert_eq!(hurried.stop().code(), Some(0));
-    nodes[0].kill();
+    nodes[0].kill_now();
     assert_eq!(nodes[1].stop().code(), Some(0));
 }
 
@@ -275,7 +272,7 @@ fn owners_keep_the_publishers_of_a_dead_node_for_the_configured_grace_period() {
     assert_all_receive(&mut watching, &["orphan"]);
 
     let killed_at = Instant::now();
-    dying.kill();
+    dying.kill_now();
     cpu::release();
 
     watching[0].list_of(&[]);

@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
 use rollcall_tests::access::Key;
-use rollcall_tests::program::free_port;
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::{Certificates, Options, Rollcall, eventually, http};
 use serde_json::Value as Json;
 

@@ -1,16 +1,17 @@
 //! A node is ready only while it can serve, every node reports the unhealthy ones, and a healthy
 //! cluster raises no alarm.
 
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
+use rollcall_tests::addresses::{free_port, own_ip};
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
 };
 use rollcall_tests::health::{
     assert_unready, is_ready, named_servers, status, wait_for_fault, wait_until_healthy,
 };
-use rollcall_tests::program::{binary, free_port};
+use rollcall_tests::program::binary;
 use rollcall_tests::stall::StalledCore;
 use rollcall_tests::{
     CLOSE_TIMEOUT, Cluster, Options, Registration, Rollcall, Text, cpu, eventually, http,
@@ -30,7 +31,6 @@ fn assert_no_alarm(nodes: &[Rollcall], when: &str) {
 fn a_node_with_a_stalled_core_leaves_the_cluster_until_the_core_resumes() {
     let cluster = Cluster::new().set("session.grace_ms", 600_000);
     let nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let mut first = publisher(&nodes[0], "first");
     let _second = publisher(&nodes[1], "second");
     let mut watching = subscribers(&nodes[..2]);
@@ -98,11 +98,10 @@ fn a_standalone_node_is_unready_while_a_core_is_stalled() {
 fn a_node_that_no_peer_can_reach_is_never_ready_and_harms_nobody() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let mut first = publisher(&nodes[0], "first");
     let mut watching = subscribers(&nodes);
     assert_all_receive(&mut watching, &["first"]);
-    let nowhere = free_port(Ipv4Addr::new(127, 0, 0, 6));
+    let nowhere = free_port(own_ip(6));
     let options = cluster.non_meta_options("astray");
 
     let astray = Rollcall::launch(options.set("cluster.advertise", nowhere));
@@ -129,7 +128,6 @@ fn a_node_that_no_peer_can_reach_is_never_ready_and_harms_nobody() {
 fn a_healthy_cluster_raises_no_alarm() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     assert_no_alarm(&nodes, "just formed");
 
     let mut client = nodes[0].client();
@@ -182,7 +180,6 @@ fn moving_clients_leaves_registrations_without_a_connection_alone() {
 fn the_last_node_serves_http_clients_and_checks_persistent_instances() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let nacos = nodes[0].nacos();
     let send = |method, path: &str| http::request(nacos, method, path, None);
     let healthy = |service: &str| {
@@ -192,19 +189,19 @@ fn the_last_node_serves_http_clients_and_checks_persistent_instances() {
         hosts.and_then(|hosts| hosts.as_array().map(Vec::len))
     };
     // Enough instances that every node is the home of some.
-    // On 127.0.0.1, another test could get a port that this one has closed.
-    let listen = |_| TcpListener::bind("127.0.0.17:0").expect("a free port");
+    let ip = own_ip(1);
+    let listen = |_| TcpListener::bind((ip, 0)).expect("a free port");
     let mut backends: Vec<_> = (0..12).map(listen).collect();
     for backend in &backends {
         let port = backend.local_addr().expect("a bound socket").port();
-        let instance = format!("serviceName=stored&ip=127.0.0.17&port={port}&ephemeral=false");
+        let instance = format!("serviceName=stored&ip={ip}&port={port}&ephemeral=false");
         eventually("it is stored", || {
             send("POST", &format!("/nacos/v1/ns/instance?{instance}")).body == "ok"
         });
     }
     eventually("all are listed", || healthy("stored") == Some(12));
 
-    nodes[1..].iter_mut().for_each(Rollcall::kill);
+    nodes[1..].iter_mut().for_each(Rollcall::kill_now);
     backends.truncate(1);
     cpu::release();
 

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Output};
 
 use rollcall_tests::access::{Key, run_access_ok};
-use rollcall_tests::cluster_checks::wait_until_settled;
+use rollcall_tests::addresses::own_ip;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::health::wait_until_healthy;
 use rollcall_tests::heartbeats::Heartbeats;
@@ -87,10 +87,11 @@ fn every_protocol_gives_its_causes_and_they_survive_a_restart() {
     send(&node, "PUT", "/v1/services/ttl/10.0.0.4:80?ttl=1");
     send(&node, "PUT", "/v1/services/ended/10.0.0.5:80");
     send(&node, "DELETE", "/v1/services/ended/10.0.0.5:80");
-    let closed_port = TcpListener::bind("127.0.0.6:0").and_then(|it| it.local_addr());
+    let ip = own_ip(1);
+    let closed_port = TcpListener::bind((ip, 0)).and_then(|it| it.local_addr());
     let closed_port = closed_port.expect("a free port").port();
     let probed = format!(
-        "/nacos/v1/ns/instance?serviceName=probed&ip=127.0.0.6&port={closed_port}&ephemeral=false"
+        "/nacos/v1/ns/instance?serviceName=probed&ip={ip}&port={closed_port}&ephemeral=false"
     );
     send(&node, "POST", &probed);
     drop(publish(&node, "bolt", "bolt://10.0.0.1:12200?weight=5"));
@@ -137,7 +138,7 @@ fn every_protocol_gives_its_causes_and_they_survive_a_restart() {
         "service=restored",
         &[ADDED, "removed: grace expired"],
     );
-    node.kill();
+    node.kill_now();
     node.restart();
     assert_eq!(wait_for(&node, "service=bolt", &CLOSED), bolt);
     check_permissions(&node);
@@ -212,7 +213,6 @@ fn check_permissions(node: &Rollcall) {
 fn the_history_outlives_an_owner_and_any_node_shows_acknowledgements() {
     let cluster = Cluster::new().set("data.protect_ms", 0);
     let mut nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     wait_until_healthy(&nodes);
     // With this many, each node owns some.
     let services: Vec<_> = (0..12).map(|number| format!("s{number}")).collect();
@@ -244,7 +244,7 @@ fn the_history_outlives_an_owner_and_any_node_shows_acknowledgements() {
 
     check_acknowledgements(&nodes);
 
-    nodes[0].kill();
+    nodes[0].kill_now();
     eventually("the dead node is not asked any more", || {
         let reply = http::get(nodes[1].addresses.meta, "/api/history?limit=1");
         reply.status == 200 && reply.json()["unanswered"] == json!([])

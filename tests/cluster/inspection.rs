@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::process::Command;
 
-use rollcall_tests::cluster_checks::wait_until_settled;
+use rollcall_tests::addresses::own_ip;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::health::{is_ready, status, wait_for_fault, wait_until_healthy};
 use rollcall_tests::program::binary;
@@ -68,7 +68,6 @@ fn is_replicated(node: &Rollcall) -> bool {
 fn searches_cover_all_nodes_groups_namespaces_and_protocols() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let mut bolt = nodes[0].client();
     let value = ["bolt://10.0.0.1:12200?a=b".into()];
     bolt.register_ok(&Registration::new("shop", "one").publish(Some(&value)));
@@ -128,7 +127,6 @@ fn searches_cover_all_nodes_groups_namespaces_and_protocols() {
 fn a_dead_node_stays_in_the_tables_of_a_restarted_node_until_it_is_forgotten() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let options = cluster.non_meta_options("guest");
     let mut guest = Rollcall::with(options.set("node.roles", "session"));
     let refused = run(&nodes[0], "forget n1").expect_err("it runs");
@@ -143,7 +141,8 @@ fn a_dead_node_stays_in_the_tables_of_a_restarted_node_until_it_is_forgotten() {
     nodes[1].restart();
 
     assert_all_report(&nodes[1], "rollcall forget", "node_down");
-    let row = ["guest", "127.0.0.5:", " down "];
+    let host = format!("{}:", own_ip(5));
+    let row = ["guest", &host, " down "];
     let text = status(&nodes[1]).text;
     let table = text.split("rollcall: ").next().unwrap_or_default();
     assert!(has_line(table, &row), "{text}");
@@ -166,7 +165,6 @@ fn a_dead_node_stays_in_the_tables_of_a_restarted_node_until_it_is_forgotten() {
 fn stopped_pushes_and_missing_replicas_are_faults_and_a_rolling_update_waits() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     eventually("a first start ends", || nodes.iter().all(is_replicated));
     nodes[0].stop_pushes(true);
     assert_all_report(&nodes[1], "pushes are stopped", "pushes_stopped");

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -142,7 +143,7 @@ fn a_second_node_on_the_same_directory_is_refused_with_the_pid_of_the_first(core
 
     // The first node is unaffected, and leaves no lock behind after a kill or a stop.
     node.client().heartbeat();
-    node.kill();
+    node.kill_now();
     node.restart();
     assert_eq!(node.stop().code(), Some(0));
     node.restart();
@@ -181,35 +182,17 @@ fn an_orderly_stop_seals_the_journal_with_everybody_in_it(cores: usize) {
 }
 on_one_and_two_cores!(an_orderly_stop_seals_the_journal_with_everybody_in_it);
 
-fn damage_and_a_torn_tail_cost_their_block_and_are_told(cores: usize) {
-    let mut node = Rollcall::start(cores);
-    let services = services(4_000);
-    let value = "x".repeat(300);
-    let mut publisher = node.client();
-    publisher.publish_all(&services, "a", 1, &value);
-    let mut observer = node.client();
-    observer.subscribe_all(&services);
-    observer.lists_until(&services, &[&value]);
-    node.wait_for_journal();
-    node.kill();
-    drop(publisher);
-    let segments = segments(node.data_dir()).into_iter().flatten();
-    let segment = segments.max_by_key(Segment::len).expect("there is one");
+/// Appends a truncated fragment. Its declared length exceeds the bytes written but fits the block, as that of any real fragment does.
+fn append_torn_fragment(segment: &Segment) {
     let len = segment.len();
-    let damaged_at = BLOCK_BYTES as u64 * 3 / 2;
-    let block_end = BLOCK_BYTES as u64 * 2;
-    let lost = segment.services_between(damaged_at, block_end);
-    overwrite(&segment.path, damaged_at, &[0x5a; 16]);
-    // Append a truncated fragment. Its declared length exceeds the bytes written but fits the
-    // block, as that of any real fragment does.
     let room = BLOCK_BYTES - usize::try_from(len).expect("a few blocks") % BLOCK_BYTES;
     let says = u8::try_from((room - 7).min(200)).expect("at most 200");
     let mut begun = vec![0, 0, 0, 0, says, 0, 1];
     begun.resize(7 + usize::from(says) / 2, 0x5a);
     overwrite(&segment.path, len, &begun);
+}
 
-    node.restart();
-
+fn assert_damage_is_logged(node: &Rollcall, segment: &Segment, damaged: Range<u64>, torn_at: u64) {
     let [damage] = &node.logged(DAMAGED)[..] else {
         panic!("{:#?}", node.log())
     };
@@ -221,14 +204,38 @@ fn damage_and_a_torn_tail_cost_their_block_and_are_told(cores: usize) {
     }
     let [from, to, offset] =
         [(damage, "from"), (damage, "to"), (torn, "offset")].map(|(line, key)| line[key].as_u64());
-    assert!(from.is_some_and(|from| from <= damaged_at), "{damage}");
+    assert!(from.is_some_and(|from| from <= damaged.start), "{damage}");
     // The damaged range ends with the block, or with the batch that continues in the next
     // block.
     assert!(
-        to.is_some_and(|to| (block_end..block_end + 1_000).contains(&to)),
+        to.is_some_and(|to| (damaged.end..damaged.end + 1_000).contains(&to)),
         "{damage}"
     );
-    assert_eq!(offset, Some(len), "{torn}");
+    assert_eq!(offset, Some(torn_at), "{torn}");
+}
+
+fn damage_and_a_torn_tail_cost_their_block_and_are_told(cores: usize) {
+    let mut node = Rollcall::start(cores);
+    let services = services(4_000);
+    let value = "x".repeat(300);
+    let mut publisher = node.client();
+    publisher.publish_all(&services, "a", 1, &value);
+    let mut observer = node.client();
+    observer.subscribe_all(&services);
+    observer.lists_until(&services, &[&value]);
+    node.kill();
+    drop(publisher);
+    let segments = segments(node.data_dir()).into_iter().flatten();
+    let segment = segments.max_by_key(Segment::len).expect("there is one");
+    let len = segment.len();
+    let damaged_at = BLOCK_BYTES as u64 * 3 / 2;
+    let block_end = BLOCK_BYTES as u64 * 2;
+    let lost = segment.services_between(damaged_at, block_end);
+    overwrite(&segment.path, damaged_at, &[0x5a; 16]);
+    append_torn_fragment(&segment);
+    node.restart();
+
+    assert_damage_is_logged(&node, &segment, damaged_at..block_end, len);
     assert_eq!(node.metric("rollcall_journal_damages_total"), 1);
     let (gone, sound): (Vec<_>, Vec<_>) = services
         .iter()
@@ -253,7 +260,6 @@ fn damage_and_a_torn_tail_cost_their_block_and_are_told(cores: usize) {
     let mut publisher = node.client();
     publisher.publish_all(&services, "a", 1, &value);
     observer.lists_until(&gone, &[&value]);
-    node.wait_for_journal();
     node.kill();
     node.restart();
     assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
@@ -279,7 +285,6 @@ fn a_damaged_manifest_header_or_word_on_the_era_costs_nobody(cores: usize) {
     let mut observer = node.client();
     observer.subscribe_all(&services);
     observer.lists_until(&services, &["a"]);
-    node.wait_for_journal();
     node.kill();
     drop(publisher);
     cpu::release();
@@ -311,7 +316,7 @@ fn a_damaged_manifest_header_or_word_on_the_era_costs_nobody(cores: usize) {
             observer.lists_until(&services, &["a"]).len(),
             services.len()
         );
-        node.kill();
+        node.kill_now();
     }
     assert!(!node.logged(DAMAGED).is_empty());
     node.restart();
@@ -329,7 +334,6 @@ fn what_is_gone_from_a_data_directory_is_told_and_what_is_left_is_served(cores: 
     let mut observer = node.client();
     observer.subscribe_all(&services);
     observer.lists_until(&services, &["b"]);
-    node.wait_for_journal();
     node.kill();
     drop(publisher);
     cpu::release();
@@ -356,7 +360,7 @@ fn what_is_gone_from_a_data_directory_is_told_and_what_is_left_is_served(cores: 
     );
 
     // Remove a whole shard.
-    node.kill();
+    node.kill_now();
     fs::remove_dir_all(&shard).expect("it was there");
     node.restart();
     assert_eq!(node.metric("rollcall_journal_gaps"), 1);
@@ -375,7 +379,6 @@ fn a_data_directory_is_for_its_user_only(cores: usize) {
     node.client()
         .publish_all(&["service".to_owned()], "a", 1, "a");
     // A running node renames files.
-    node.wait_for_journal();
     node.kill();
 
     let mut folders = vec![data_dir];
@@ -434,7 +437,7 @@ fn a_crash_while_the_log_is_replaced_by_a_snapshot_costs_nobody(cores: usize) {
         node.wait_for_journal();
         random.pause(Duration::from_millis(60));
 
-        node.kill();
+        node.kill_now();
         snapshots += segments(node.data_dir())
             .iter()
             .filter(|shard| shard.iter().all(|it| it.expected.segment > 0))
@@ -483,7 +486,7 @@ fn versions_are_above_all_reserved_ones_though_the_clock_was_set_back_an_hour(co
             );
             last = list.version;
         }
-        node.kill();
+        node.kill_now();
         node.restart();
         observer = node.client();
         observer.subscribe_all(&["old".to_owned(), "new".to_owned()]);

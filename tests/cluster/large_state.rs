@@ -209,11 +209,7 @@ fn a_transfer_on_a_slow_link_ends_although_the_state_keeps_changing() {
 fn another_meta_node_takes_over_when_the_sender_dies_during_a_transfer() {
     let cluster = Cluster::new();
     let links = SlowLinks::to(&cluster.peer_addresses);
-    let mut metas: Vec<_> = thread::scope(|scope| {
-        let options = [0, 1, 2].map(|index| links.meta_options(&cluster, index));
-        let starting = options.map(|options| scope.spawn(move || Rollcall::with(options)));
-        starting.map(|node| node.join().expect("it starts")).into()
-    });
+    let mut metas = cluster.start_all_with(|index, _| links.meta_options(&cluster, index));
     let version = overflow_backlog(&metas[0], 0);
     for meta in &metas {
         wait_for_value(meta, "large", version);
@@ -223,7 +219,7 @@ fn another_meta_node_takes_over_when_the_sender_dies_during_a_transfer() {
     let sender = &follower.logged(RECEIVING)[0]["node"];
     let is_sender = |meta: &Rollcall| meta.logged("starting in cluster mode")[0]["node"] == *sender;
     let sender = metas.iter().position(is_sender).expect("a meta node");
-    metas[sender].kill();
+    metas[sender].kill_now();
     links.set_slow(false);
 
     wait_until_ready(&follower);

@@ -3,9 +3,11 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::thread;
 
-use rollcall_tests::cluster_checks::{assert_all_receive, publisher, services, wait_until_settled};
+use rollcall_tests::addresses::free_port;
+use rollcall_tests::cluster_checks::{assert_all_receive, publisher, services};
 use rollcall_tests::dns::{DnsPort, RecordType};
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::health::{is_ready, named_servers};
@@ -49,7 +51,6 @@ fn assert_versions_grow(lists: &[List]) {
 fn the_last_of_three_nodes_serves_its_clients_until_the_others_return() {
     let cluster = Cluster::new().set("session.grace_ms", 1_000);
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let (stays, leaves) = (
         publisher(&nodes[0], "stays"),
         publisher(&nodes[0], "leaves"),
@@ -69,7 +70,7 @@ fn the_last_of_three_nodes_serves_its_clients_until_the_others_return() {
     for node in &nodes[1..] {
         freeze(node.pid());
     }
-    nodes[1..].iter_mut().for_each(Rollcall::kill);
+    nodes[1..].iter_mut().for_each(Rollcall::kill_now);
     eventually("the last node is degraded", || {
         nodes[0].metric(DEGRADED) > 0
     });
@@ -100,14 +101,12 @@ fn the_last_of_three_nodes_serves_its_clients_until_the_others_return() {
 #[test]
 fn the_last_node_serves_every_protocol_although_it_is_unready() {
     let cluster = Cluster::new();
-    let (dns, mut nodes) = thread::scope(|scope| {
-        let start = |index| DnsPort::start(cluster.options(index).with_nacos());
-        let starting = [0, 1, 2].map(|index| scope.spawn(move || start(index)));
-        let started = starting.map(|it| it.join().expect("it starts"));
-        (started[0].1, started.map(|(node, _)| node))
+    let dns = DnsPort(free_port(Ipv4Addr::LOCALHOST));
+    let mut nodes = cluster.start_all_with(|index, options| match index {
+        0 => options.with_nacos().set("dns.listen", dns.0),
+        _ => options.with_nacos(),
     });
-    wait_until_settled(&nodes);
-    nodes[1..].iter_mut().for_each(Rollcall::kill);
+    nodes[1..].iter_mut().for_each(Rollcall::kill_now);
     let last = &nodes[0];
 
     for service in &services()[..8] {
@@ -150,27 +149,14 @@ fn the_last_node_serves_every_protocol_although_it_is_unready() {
 
 #[test]
 fn one_of_two_nodes_shows_what_it_accepts() {
-    let cluster = Cluster::new();
-    let metas = format!(
-        "{},{}",
-        cluster.peer_addresses[0], cluster.peer_addresses[1]
-    );
-    let start = |index| Rollcall::with(cluster.options(index).set("cluster.meta", &metas));
-    let mut nodes = thread::scope(|scope| {
-        let second = scope.spawn(|| start(1));
-        [start(0), second.join().expect("it starts")]
-    });
-    eventually("both nodes hold every slot", || {
-        let status = http::get(nodes[0].addresses.session, "/api/cluster").json();
-        let listed = status["nodes"].as_array().map(Vec::len);
-        let rest = ["moving", "incomplete", "notLevel"];
-        listed == Some(2) && rest.iter().all(|what| status["slots"][what] == 0)
-    });
+    let mut cluster = Cluster::new();
+    cluster.peer_addresses.truncate(2);
+    let mut nodes = cluster.start_all();
     let _remote = publisher(&nodes[1], "remote");
     let mut watcher = [subscriber(&nodes[0], &services())];
     watcher[0].lists_until(&services(), &["remote"]);
 
-    nodes[1].kill();
+    nodes[1].kill_now();
     let mut local = nodes[0].client();
     let requests = send_all(&mut local, "local");
 
@@ -197,7 +183,7 @@ fn a_registration_that_nobody_can_see_fails_and_is_delivered_later() {
     let mut watcher = subscriber(&session, &services());
     watcher.lists_until(&services(), &[]);
     // No leader replaces the data node, but most owners are reachable.
-    nodes[1..4].iter_mut().for_each(Rollcall::kill);
+    nodes[1..4].iter_mut().for_each(Rollcall::kill_now);
 
     let mut client = session.client();
     let requests = send_all(&mut client, "bolt");
@@ -235,7 +221,6 @@ fn a_registration_that_nobody_can_see_fails_and_is_delivered_later() {
 fn a_failover_fails_no_registration() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let mut watcher = subscriber(&nodes[0], &services());
 
     freeze(nodes[2].pid());
@@ -247,5 +232,5 @@ fn a_failover_fails_no_registration() {
     }
     // Lists wait for the journal and responses do not, so a query could still get the previous list.
     watcher.lists_until(&services(), &["during"]);
-    nodes[2].kill();
+    nodes[2].kill_now();
 }

@@ -8,7 +8,6 @@ use std::thread;
 use std::time::Duration;
 
 use rollcall_tests::access::{Key, run_access_ok};
-use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::heartbeats::Heartbeats;
 use rollcall_tests::{
     Cluster, Options, RawClient, Registration, Rollcall, Text, WAIT_TIMEOUT, eventually, http,
@@ -120,12 +119,7 @@ fn clients_behind_a_balancer_stay_listed_while_a_node_dies() {
     // With few slots, a node with several cores cannot replay its journal.
     let cluster = Cluster::new().set("data.journal", "off");
     let cluster = cluster.set("session.grace_ms", GRACE_MS);
-    let start = |index| Rollcall::with(cluster.options(index).with_cores(2).with_nacos());
-    let mut nodes = Vec::from(thread::scope(|scope| {
-        let starting = [0, 1, 2].map(|index| scope.spawn(move || start(index)));
-        starting.map(|it| it.join().expect("it starts"))
-    }));
-    wait_until_settled(&nodes);
+    let mut nodes = cluster.start_all_with(|_, options| options.with_cores(2).with_nacos());
     let (all, survivors) = (Balancer::of(&nodes), Balancer::of(&nodes[..2]));
     all.send_for_providers("PUT");
     all.send_for_providers("PUT");
@@ -154,7 +148,7 @@ fn clients_behind_a_balancer_stay_listed_while_a_node_dies() {
         }
         let (_marker, mut watcher) = watch(&nodes[2], &nodes[0], leases.len());
         let _heartbeats = Heartbeats::start(&watcher);
-        nodes[2].kill();
+        nodes[2].kill_now();
         assert_listed_throughout(&mut watcher, &leases);
         watcher
     });
@@ -171,7 +165,6 @@ fn providers_follow_a_node_that_stops_and_returns_and_are_deleted_at_any_node() 
     let cluster = Cluster::new().set("session.drain_ms", 200);
     let cluster = cluster.set("session.grace_ms", GRACE_MS / 2);
     let mut nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let balancer = Balancer::of(&nodes);
     balancer.send_for_providers("PUT");
     let leases = BTreeSet::from_iter(addresses("10.0.0.1", PROVIDERS));

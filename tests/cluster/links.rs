@@ -2,12 +2,14 @@
 //! own address in 127.0.0.0/8.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use rollcall_tests::addresses::{free_port, own_ip};
+use rollcall_tests::cluster::form;
 use rollcall_tests::cluster_checks::wait_until_settled;
-use rollcall_tests::program::{free_port, freeze, signal};
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{Certificates, Cluster, Rollcall, eventually, http, timing};
 use serde_json::Value as Json;
 
@@ -293,7 +295,7 @@ struct ProxyState {
 
 impl Proxy {
     fn to(destination: SocketAddr) -> Self {
-        let address = free_port(Ipv4Addr::new(127, 0, 0, 6));
+        let address = free_port(own_ip(6));
         let listener = TcpListener::bind(address).expect("a free port");
         let state = Arc::new(Mutex::new(ProxyState {
             destination: Some(destination),
@@ -358,10 +360,7 @@ fn first_behind_proxy(cluster: &mut Cluster) -> (Vec<Rollcall>, Proxy) {
     let first = cluster.options(0).set("cluster.listen", listen);
     let first = first.set("cluster.advertise", proxy.address);
     let options = [first, cluster.options(1), cluster.options(2)];
-    let nodes = std::thread::scope(|scope| {
-        let starting = options.map(|options| scope.spawn(move || Rollcall::with(options)));
-        Vec::from(starting.map(|node| node.join().expect("it starts")))
-    });
+    let nodes = form(options, Rollcall::with);
     all_know_each_other(&nodes);
     (nodes, proxy)
 }
@@ -420,7 +419,6 @@ fn a_killed_node_without_the_meta_role_is_removed_at_once() {
 fn a_live_node_whose_proxy_stops_is_not_taken_for_dead() {
     let mut cluster = Cluster::new();
     let (mut nodes, proxy) = first_behind_proxy(&mut cluster);
-    wait_until_settled(&nodes);
 
     drop(proxy);
     eventually("the links through the proxy are down", || {

@@ -1,11 +1,11 @@
 //! Operator settings are replicated: every node returns the same ones, they survive node failures,
 //! and a standalone node brings its own into a cluster.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
+use rollcall_tests::cluster::{leader, restart_all};
 use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::preload::FaultyDisk;
 use rollcall_tests::program::{binary, freeze, signal};
@@ -54,22 +54,6 @@ fn all_in_step(nodes: &[Rollcall]) {
     }
 }
 
-fn start(cluster: &Cluster) -> Vec<Rollcall> {
-    let nodes = cluster.start_all();
-    all_in_step(&nodes);
-    nodes
-}
-
-fn leader(nodes: &[Rollcall]) -> usize {
-    let leads = |node: &Rollcall| node.metric("rollcall_raft_leads") == 1;
-    let found = Cell::new(None);
-    eventually("somebody leads", || {
-        found.set(nodes.iter().position(leads));
-        found.get().is_some()
-    });
-    found.get().expect("it was just found")
-}
-
 fn status(node: &Rollcall, more: &[&str]) -> Output {
     let mut command = Command::new(binary());
     command.args(["status", "--http", &node.addresses.data.to_string()]);
@@ -100,7 +84,7 @@ fn wait_until_saved(node: &Rollcall) {
 #[test]
 fn what_operators_set_at_one_node_acts_at_every_other() {
     let cluster = Cluster::new();
-    let mut nodes = start(&cluster);
+    let mut nodes = cluster.start_all();
     // This node is not in the meta list, so it follows the replicated state and forwards commands.
     nodes.push(Rollcall::with(cluster.non_meta_options("guest")));
     wait_until_settled(&nodes);
@@ -153,13 +137,13 @@ fn what_operators_set_at_one_node_acts_at_every_other() {
 #[test]
 fn a_killed_leader_is_followed_by_another_and_commands_go_on() {
     let cluster = Cluster::new();
-    let mut nodes = start(&cluster);
+    let mut nodes = cluster.start_all();
     nodes[0].put_config("kept", 1, "before");
     let before = leader(&nodes);
     all_well(&nodes[0]);
 
     let killed_at = Instant::now();
-    nodes[before].kill();
+    nodes[before].kill_now();
     let dead = nodes.remove(before);
     nodes[0].put_config("kept", 2, "after");
     let took = killed_at.elapsed();
@@ -197,8 +181,8 @@ fn a_killed_leader_is_followed_by_another_and_commands_go_on() {
 #[test]
 fn who_waits_for_a_restarted_node_goes_on_when_that_has_all_its_slots_again() {
     let cluster = Cluster::new().full_size();
-    let mut nodes = start(&cluster);
-    nodes[2].kill();
+    let mut nodes = cluster.start_all();
+    nodes[2].kill_now();
     let impatient = status(&nodes[0], &["--wait", "1"]);
 
     nodes[2].restart();
@@ -217,16 +201,12 @@ fn who_waits_for_a_restarted_node_goes_on_when_that_has_all_its_slots_again() {
 #[test]
 fn what_operators_set_is_there_after_all_nodes_were_killed_and_a_stopping_node_is_listed_no_more() {
     let cluster = Cluster::new();
-    let mut nodes = start(&cluster);
+    let mut nodes = cluster.start_all();
     nodes[1].put_config("kept", 1, "yes");
     nodes[2].stop_pushes(true);
 
-    nodes.iter_mut().for_each(Rollcall::kill);
-    std::thread::scope(|scope| {
-        nodes.iter_mut().for_each(|node| {
-            scope.spawn(|| node.restart());
-        });
-    });
+    nodes.iter_mut().for_each(Rollcall::kill_now);
+    restart_all(&mut nodes);
 
     for node in &nodes {
         assert_eq!(
@@ -260,7 +240,7 @@ fn what_operators_set_on_a_node_alone_becomes_what_its_cluster_holds() {
     assert!(told.stdout.starts_with(b"Standalone node"), "{told:?}");
     alone.stop();
 
-    let nodes = start(&cluster);
+    let nodes = cluster.start_all();
 
     for node in &nodes {
         eventually("all hold it", || {
@@ -280,7 +260,7 @@ fn what_operators_set_on_a_node_alone_becomes_what_its_cluster_holds() {
 #[test]
 fn an_orderly_stop_saves_the_settings_that_wait_for_a_slow_disk() {
     let (cluster, disk) = (Cluster::new(), FaultyDisk::build());
-    let nodes = start(&cluster);
+    let nodes = cluster.start_all();
     let options = cluster.non_meta_options("guest");
     let mut guest = Rollcall::with(disk.attach(options.set("node.roles", "session")));
     disk.slow_down();
@@ -299,7 +279,7 @@ fn an_orderly_stop_saves_the_settings_that_wait_for_a_slow_disk() {
 #[test]
 fn a_frozen_disk_delays_a_stop_only_until_the_timeout_or_a_second_signal() {
     let (cluster, disk) = (Cluster::new(), FaultyDisk::build());
-    let nodes = start(&cluster);
+    let nodes = cluster.start_all();
     let [mut hurried, mut patient] = ["hurried", "patient"].map(|name| {
         let options = cluster.non_meta_options(name).set("node.roles", "session");
         Rollcall::with(disk.attach(options.set("session.drain_ms", 600_000)))
@@ -329,7 +309,7 @@ fn a_frozen_disk_delays_a_stop_only_until_the_timeout_or_a_second_signal() {
 #[test]
 fn a_frozen_leader_finds_another_when_it_wakes_and_is_a_member_again() {
     let cluster = Cluster::new();
-    let nodes = start(&cluster);
+    let nodes = cluster.start_all();
     let frozen = leader(&nodes);
     let others: Vec<_> = (0..3).filter(|node| *node != frozen).collect();
 
@@ -351,11 +331,11 @@ fn a_frozen_leader_finds_another_when_it_wakes_and_is_a_member_again() {
 #[test]
 fn a_wiped_node_takes_the_place_of_its_former_self_and_learns_everything() {
     let cluster = Cluster::new();
-    let mut nodes = start(&cluster);
+    let mut nodes = cluster.start_all();
     nodes[0].put_config("kept", 1, "yes");
     let before = cluster_of(&nodes[2])["node"].clone();
 
-    nodes[2].kill();
+    nodes[2].kill_now();
     std::fs::remove_dir_all(cluster.data_dir(2)).expect("a folder of ours");
     nodes[2].restart();
 
@@ -370,7 +350,7 @@ fn a_wiped_node_takes_the_place_of_its_former_self_and_learns_everything() {
         });
     }
     // Kill an original voter, so that the majority must include the wiped node.
-    nodes[0].kill();
+    nodes[0].kill_now();
     nodes[2].put_config("kept", 2, "still");
     assert_eq!(value(&nodes[2], "kept"), "still");
 }

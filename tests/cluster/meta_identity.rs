@@ -1,13 +1,14 @@
 //! Meta nodes that change their address or are replaced.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::thread;
 use std::time::Duration;
 
 use rollcall_core::limits;
+use rollcall_tests::addresses::{free_port, own_ip};
 use rollcall_tests::cluster_checks::wait_until_settled;
-use rollcall_tests::program::{binary, free_port};
+use rollcall_tests::program::binary;
 use rollcall_tests::{Cluster, Rollcall, cpu, eventually, http};
 use serde_json::Value as Json;
 
@@ -27,7 +28,7 @@ fn succeeds(node: &Rollcall, arguments: &[&str]) -> bool {
 
 /// Gives a node another address in the options of later starts, and returns its old one.
 fn change_address(cluster: &mut Cluster, index: usize) -> SocketAddr {
-    let changed = free_port(Ipv4Addr::new(127, 0, 0, 6 + index as u8));
+    let changed = free_port(own_ip(6 + index as u8));
     std::mem::replace(&mut cluster.peer_addresses[index], changed)
 }
 
@@ -99,7 +100,7 @@ fn a_meta_node_moves_with_only_its_own_list_updated_and_nobody_dials_its_old_add
 fn two_meta_nodes_move_without_knowing_of_each_other() {
     let mut cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    nodes[1..].iter_mut().for_each(Rollcall::kill);
+    nodes[1..].iter_mut().for_each(Rollcall::kill_now);
 
     let old = change_address(&mut cluster, 1);
     nodes[1] = cluster.start(1);
@@ -133,7 +134,6 @@ fn an_empty_node_replaces_the_dead_meta_node_with_its_address_or_its_name() {
     let mut cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     nodes[0].put_config("kept", 1, "yes");
-    wait_until_settled(&nodes);
 
     wipe(&cluster, &mut nodes[1], 1);
     let renamed = cluster.options(1).set("node.name", "renamed");
@@ -170,7 +170,7 @@ fn an_empty_node_with_the_name_of_a_running_meta_node_does_not_displace_it() {
     let mut cluster = Cluster::new();
     let mut nodes = cluster.start_all();
 
-    let address = free_port(Ipv4Addr::new(127, 0, 0, 6));
+    let address = free_port(own_ip(6));
     cluster.peer_addresses.push(address);
     nodes.push(Rollcall::with(cluster.options(3).set("node.name", "n2")));
 

@@ -3,10 +3,9 @@
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 
 use rollcall_core::limits;
-use rollcall_tests::cluster_checks::wait_until_settled;
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::http::{self, Reply};
-use rollcall_tests::program::free_port;
 use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, eventually};
 use serde_json::{Value as Json, json};
 
@@ -156,7 +155,7 @@ fn stored_metadata_survives_a_crash_and_a_backup() {
         succeeds(&call(at, "PUT", "/nacos/v1/ns/service", key, &more));
     }
 
-    node.kill();
+    node.kill_now();
     node.restart();
     let restored = start();
     let backup = http::get(node.addresses.meta, "/api/operators").body;
@@ -178,8 +177,6 @@ fn stored_metadata_survives_a_crash_and_a_backup() {
 fn any_metadata_key_round_trips_between_nodes() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
-    // The instances of a service cannot be read while its slot moves.
-    wait_until_settled(&nodes);
     // An address has one home node, so the other two forward its requests.
     for (node, api) in nodes.iter().zip(APIS) {
         let (sent, returned) = nested(KEYS[0]);

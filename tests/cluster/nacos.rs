@@ -14,10 +14,10 @@ mod updates;
 
 use std::cell::Cell;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use rollcall_tests::cluster_checks::wait_until_settled;
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, cpu, eventually, http};
 use serde_json::json;
 
@@ -125,7 +125,7 @@ on_one_and_two_cores!(later_http_apis_do_the_same_and_wrap_their_answers);
 
 fn a_persistent_instance_needs_no_client_and_is_unhealthy_when_nobody_listens(cores: usize) {
     let mut node = node(cores);
-    let provider = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let provider = TcpListener::bind(free_port(Ipv4Addr::LOCALHOST)).expect("a port");
     let port = provider.local_addr().expect("it is bound").port();
     let ask = |node: &Rollcall, method: &str, what: &str| {
         let instance = format!("serviceName=shop&ip=127.0.0.1&port={port}&ephemeral=false");
@@ -147,7 +147,6 @@ fn a_persistent_instance_needs_no_client_and_is_unhealthy_when_nobody_listens(co
     eventually("it is there", || host(&node)["metadata"]["a"] == "b");
     assert_eq!(ask(&node, "PUT", "?weight=2").body, "ok");
     eventually("it has changed", || host(&node)["weight"] == 2.0);
-    node.wait_for_journal();
     node.kill();
     node.restart();
     let back = host(&node);
@@ -224,8 +223,6 @@ const PORTS: std::ops::Range<u16> = 80..92;
 fn clients_without_a_connection_may_ask_any_node_also_while_one_is_gone() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
-    // No heartbeat is sent until all are registered, and moving slots delay each registration.
-    wait_until_settled(&nodes);
     let anyone = Anyone::of(&nodes);
     for port in PORTS {
         assert_eq!(anyone.ask("POST", "", port).body, "ok");
@@ -239,7 +236,7 @@ fn clients_without_a_connection_may_ask_any_node_also_while_one_is_gone() {
     // Longer than the instances' delete timeout.
     anyone.beat(Duration::from_secs(8));
 
-    nodes.remove(1).kill();
+    nodes.remove(1).kill_now();
     let anyone = Anyone::of(&nodes);
     anyone.beat(Duration::from_secs(8));
 

@@ -48,7 +48,6 @@ fn held(asked: &Rollcall, name: &str) -> (u64, u64) {
 fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let mut publishers = [
         publisher(&nodes[0], "first"),
         publisher(&nodes[1], "second"),
@@ -96,7 +95,6 @@ fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
 fn a_new_node_gets_its_part_when_operators_let_it_and_copies_are_as_many_as_they_say() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let mut publisher = publisher(&nodes[0], "here");
     let mut watching = subscribers(&nodes);
     assert_all_receive(&mut watching, &["here"]);
@@ -129,7 +127,6 @@ fn a_new_node_gets_its_part_when_operators_let_it_and_copies_are_as_many_as_they
 fn a_change_is_followed_from_the_client_that_publishes_to_the_one_that_is_pushed() {
     let cluster = Cluster::new().set("log.follow_one_in", 1);
     let nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let is_of_third = |service: &String| {
         let id = format!("{service}%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT_GROUP");
         let path = format!("/api/servers/slot?dataInfoId={id}");
@@ -220,8 +217,7 @@ fn another_node_runs_meta_in_the_place_of_one_and_the_truth_goes_on() {
     assert_all_receive(&mut watching, &["replaced"]);
     // Two of the three current voters remain, which is a majority.
     let gone = id(&nodes[3], "n1");
-    nodes[0].kill();
-    nodes[1].kill();
+    nodes[..2].iter_mut().for_each(Rollcall::kill_now);
     tell(&nodes[2], "copies 2").expect("most of them are there");
     tell(&nodes[3], &format!("meta remove {gone}")).expect("it is gone for good");
     nodes[3].stop();
@@ -237,7 +233,6 @@ fn another_node_runs_meta_in_the_place_of_one_and_the_truth_goes_on() {
 fn a_cluster_goes_on_from_one_meta_node_when_the_others_are_lost_for_good() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let mut publisher = publisher(&nodes[0], "here");
     let mut watching = subscribers(&nodes[..1]);
     assert_all_receive(&mut watching, &["here"]);
@@ -246,7 +241,7 @@ fn a_cluster_goes_on_from_one_meta_node_when_the_others_are_lost_for_good() {
         refused.contains("the meta nodes have a majority"),
         "{refused}"
     );
-    nodes.drain(1..).for_each(|mut lost| lost.kill());
+    nodes.drain(1..).for_each(|mut lost| lost.kill_now());
     eventually("nobody leads", || {
         let told = http::get(nodes[0].addresses.session, "/api/cluster").json();
         told["leader"].is_null()

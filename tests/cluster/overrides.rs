@@ -6,10 +6,9 @@ use std::thread;
 use std::time::Duration;
 
 use rollcall_tests::access::{Key, add_key, run_access_ok};
-use rollcall_tests::cluster_checks::wait_until_settled;
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::events::{SseStream, values};
 use rollcall_tests::grpc::NacosGrpcClient;
-use rollcall_tests::program::free_port;
 use rollcall_tests::{
     Cluster, List, Options, RawClient, Registration, Rollcall, Text, WAIT_TIMEOUT, eventually, http,
 };
@@ -314,7 +313,7 @@ fn an_override_survives_a_crash_and_a_backup_restores_it() {
     change(&node, "shop", A, "enabled=false");
     let backup = http::get(node.addresses.meta, "/api/operators").body;
 
-    node.kill();
+    node.kill_now();
     node.restart_on(1);
     let other = Rollcall::start(1);
     let restored = http::post(other.addresses.meta, "/api/operators", &backup);
@@ -382,7 +381,6 @@ fn a_key_overrides_only_its_own_registration_and_only_while_it_may_publish() {
 fn overrides_hold_on_every_node_through_concurrent_changes_and_a_failover() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let services: Vec<_> = (0..6).map(|number| format!("service-{number}")).collect();
     let mut provider = nodes[0].client();
     let mut subscribers: Vec<_> = nodes.iter().map(Rollcall::client).collect();
@@ -416,7 +414,7 @@ fn overrides_hold_on_every_node_through_concurrent_changes_and_a_failover() {
     for subscriber in &mut subscribers {
         subscriber.lists_until(&services, &[changed]);
     }
-    nodes[2].kill();
+    nodes[2].kill_now();
     eventually("a change commits without the node", || {
         nacos(&nodes[1], "PATCH", &services[0], B, "weight=3") == 200
     });
@@ -435,7 +433,6 @@ fn overrides_hold_on_every_node_through_concurrent_changes_and_a_failover() {
 fn a_new_override_right_after_a_deregistration_stays_on_a_cluster() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let mut provider = nodes[0].client();
     let registration = |round: usize| Registration::new("shop", &round.to_string());
     publish(&mut provider, "shop", B);
@@ -459,7 +456,6 @@ fn a_new_override_right_after_a_deregistration_stays_on_a_cluster() {
 fn a_node_without_a_leader_does_not_confirm_that_an_override_is_in_place() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_single_role_nodes(1, 1);
-    wait_until_settled(&nodes);
     let mut provider = nodes[4].client();
     publish(&mut provider, "shop", A);
     let session = nodes[4].addresses.meta;
@@ -469,7 +465,7 @@ fn a_node_without_a_leader_does_not_confirm_that_an_override_is_in_place() {
         eventually(what, || take_offline().json()["success"] == true);
     }
 
-    nodes[..3].iter_mut().for_each(Rollcall::kill);
+    nodes[..3].iter_mut().for_each(Rollcall::kill_now);
 
     // For all this node knows, the instance was put back through a node that it cannot reach.
     let reply = take_offline();

@@ -2,7 +2,8 @@
 
 use std::cell::{Cell, RefCell};
 
-use rollcall_tests::cluster_checks::{self, services, wait_until_settled};
+use rollcall_tests::cluster::form;
+use rollcall_tests::cluster_checks::{self, services};
 use rollcall_tests::hessian::Value;
 use rollcall_tests::{Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http};
 
@@ -11,14 +12,7 @@ const HELD: &str = "rollcall_published_bytes{of=\"held\"}";
 const REFUSAL: &str = "would exceed the memory limit of 1048576 bytes";
 
 fn start(options: Vec<Options>) -> Vec<Rollcall> {
-    let nodes: Vec<_> = std::thread::scope(|scope| {
-        let start = |options| scope.spawn(move || Rollcall::with(options));
-        let starting: Vec<_> = options.into_iter().map(start).collect();
-        let started = starting.into_iter().map(|node| node.join());
-        started.map(|node| node.expect("it starts")).collect()
-    });
-    wait_until_settled(&nodes);
-    nodes
+    form(options, Rollcall::with)
 }
 
 /// Whether the owner and the first replica of a service are in different zones.
@@ -52,7 +46,7 @@ fn every_list_has_its_first_replica_in_another_zone_and_survives_the_loss_of_one
     assert!(!first["version"].to_string().contains("east"), "{first}");
     let _publisher = cluster_checks::publisher(&nodes[0], "one");
 
-    nodes[2..].iter_mut().for_each(Rollcall::kill);
+    nodes[2..].iter_mut().for_each(Rollcall::kill_now);
 
     let mut subscribers = cluster_checks::subscribers(&nodes[..2]);
     cluster_checks::assert_all_receive(&mut subscribers, &["one"]);

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
+use rollcall_tests::addresses::own_ip;
 use rollcall_tests::events::SseStream;
 use rollcall_tests::program::{binary, signal};
 use rollcall_tests::{Cluster, Options, Registration, Rollcall, cpu, eventually, http};
@@ -141,9 +142,8 @@ fn commands_of_a_shell_outlast_a_restart_of_their_node() {
 #[test]
 fn a_demonstration_shows_who_comes_and_ends_when_it_is_told_to() {
     cpu::claim();
-    // The demo uses the default ports, so give it addresses that are unique to this test process.
-    let [low, high, ..] = std::process::id().to_le_bytes();
-    let at = format!("127.{}.{low}.1", 100 + high % 100);
+    // The demo uses the default ports.
+    let at = own_ip(1).to_string();
     let mut demo = Command::new(binary());
     demo.args(["demo", "--nodes", "3", "--bind", &at]);
     let mut demo = demo.stdout(Stdio::piped()).spawn().expect("it runs");
@@ -169,14 +169,7 @@ fn a_demonstration_shows_who_comes_and_ends_when_it_is_told_to() {
 #[test]
 fn what_is_said_to_one_node_of_a_cluster_is_read_at_another() {
     let cluster = Cluster::new();
-    let nodes: Vec<_> = std::thread::scope(|scope| {
-        let start = |index| Rollcall::with(cluster.options(index).with_nacos());
-        let starting = [0, 1, 2].map(|index| scope.spawn(move || start(index)));
-        starting
-            .into_iter()
-            .map(|it| it.join().expect("it starts"))
-            .collect()
-    });
+    let nodes = cluster.start_all_with_nacos();
     let mut stream = SseStream::subscribe(nodes[1].nacos(), SHOP);
     stream.next();
 

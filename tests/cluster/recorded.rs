@@ -122,7 +122,7 @@ fn services_go_to_the_cores_that_have_their_slots_on_whatever_number_of_cores() 
         is_whole(&node);
 
         // After the redistribution, each core's journal holds all of that core's services.
-        node.kill();
+        node.kill_now();
         node.restart();
         is_whole(&node);
     }

@@ -64,7 +64,7 @@ fn versions_never_go_back_over_a_restart(cores: usize) {
 
         assert!(list.version > last, "{} after {last}", list.version);
         last = list.version;
-        node.kill();
+        node.kill_now();
         node.restart();
     }
 }
@@ -111,7 +111,7 @@ fn what_operators_set_is_kept_whatever_ends_the_node(cores: usize) {
         "{before:?}"
     );
 
-    for end in [Rollcall::kill, |node: &mut Rollcall| {
+    for end in [Rollcall::kill_now, |node: &mut Rollcall| {
         assert!(node.stop().success())
     }] {
         end(&mut node);
@@ -163,7 +163,6 @@ fn one_application_behind_a_shared_address_is_off_over_a_restart(cores: usize) {
         "{line}"
     );
 
-    node.wait_for_journal();
     node.kill();
     node.restart();
 
@@ -174,7 +173,6 @@ fn one_application_behind_a_shared_address_is_off_over_a_restart(cores: usize) {
     let _pay = publish(&node, "pay", 3);
     observe(&node).list_of(&["pay", "shop"]);
 
-    node.wait_for_journal();
     node.kill();
     node.restart();
 
@@ -194,7 +192,6 @@ fn who_died_while_the_node_was_away_leaves_each_list_in_one_push_after_the_grace
     let publishers = everybody.map(|name| publisher(&node, &services, name));
     let before = versions(&subscriber(&node, &services).lists_until(&services, &everybody));
 
-    node.wait_for_journal();
     node.kill();
     drop(publishers);
     let began = Instant::now();
@@ -235,7 +232,6 @@ fn who_comes_back_counting_from_one_again_stays_listed(cores: usize) {
     publisher.publish_all(&services, "a", 5, "before");
     subscriber(&node, &services).lists_until(&services, &["before"]);
 
-    node.wait_for_journal();
     node.kill();
     drop(publisher);
     node.restart();
@@ -275,7 +271,6 @@ fn who_left_before_a_crash_does_not_come_back(cores: usize) {
             .version
     });
 
-    node.wait_for_journal();
     node.kill();
     node.restart();
 
@@ -298,7 +293,6 @@ fn lists_are_whole_on_whatever_number_of_cores_comes_next() {
     let mut held = subscriber(&node, &services).lists_until(&services, &["a", "b"]);
     let mut value = "a".to_owned();
     for (version, cores) in [(2, 2), (3, 1), (4, 2), (5, 2)] {
-        node.wait_for_journal();
         node.kill();
         // Kill starts with a different core count at various moments.
         for millis in [10, 40, 80, 160] {

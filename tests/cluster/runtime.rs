@@ -6,15 +6,17 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::Command;
 use std::thread;
 
-use rollcall_tests::program::{Addresses, free_port, wait};
+use rollcall_tests::addresses::free_port;
+use rollcall_tests::program::{Addresses, wait};
 use rollcall_tests::seccomp::{self, ENOSYS, EPERM, IO_URING_CALLS};
-use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, http};
+use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, cpu, http};
 
 const ON_EPOLL: &str = r#"rollcall_runtime_info{runtime="epoll"}"#;
 const FALLBACK: &str = "using the slower epoll runtime";
 
 /// Runs a scenario on a thread of its own, whose nodes get `errno` from these system calls.
 fn with_refused(calls: &[i64], errno: u32, scenario: impl FnOnce() + Send) {
+    cpu::claim();
     thread::scope(|scope| {
         scope.spawn(|| {
             seccomp::refuse(calls, errno);
@@ -65,7 +67,6 @@ fn without_io_uring_a_node_warns_once_serves_and_keeps_its_journal() {
             consumer.subscribe_all(&services);
             provider.publish_all(&services, "p", 1, "10.0.0.7:80");
             consumer.list_of(&["10.0.0.7:80"]);
-            node.wait_for_journal();
             node.kill();
             node.restart();
 

@@ -27,7 +27,6 @@ use rollcall_tests::messages::Registration;
 use rollcall_tests::{Certificates, Cluster, Options, Rollcall, WAIT_TIMEOUT, eventually, http};
 
 use rollcall_tests::access::add_key;
-use rollcall_tests::cluster_checks::wait_until_settled;
 
 const SERVICE: &str = "com.example.Echo";
 /// More registrations than the client sends to a server in one batch.
@@ -245,7 +244,6 @@ fn a_restart_shows_no_shorter_list_and_all_is_registered_again(cores: usize) {
         };
         all_are_taken();
 
-        node.wait_for_journal();
         node.kill();
         node.restart();
 
@@ -338,7 +336,6 @@ on_one_and_two_cores!(values_of_operators_arrive);
 fn a_node_that_dies_is_replaced_by_another() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let observer = Client::connect(at(&nodes[1])).expect("settings");
     let mut list = observer.subscribe(SERVICE).expect("a name");
     assert!(
@@ -360,7 +357,7 @@ fn a_node_that_dies_is_replaced_by_another() {
     let first = connected();
     let its_node = |node: &Rollcall| node.addresses.bolt.to_string() == first;
     let place = nodes.iter().position(its_node).expect("one of them");
-    nodes[place].kill();
+    nodes[place].kill_now();
 
     assert_ne!(connected(), first);
     publisher.republish(["10.0.0.1:81"]).expect("taken");

@@ -3,13 +3,22 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
-use rollcall_tests::cluster_checks::wait_until_settled;
+use rollcall_tests::addresses::own_ip;
 use rollcall_tests::health::{status, wait_for_fault};
 use rollcall_tests::program::binary;
 use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
 use serde_json::{Value as Json, json};
 
 const HERE: &str = "DefaultDataCenter";
+
+/// The peer IP address of a node: hosts 2 to 4 are the meta nodes, and the others share host 5.
+fn ip(host: u8) -> String {
+    own_ip(host).to_string()
+}
+
+fn ips(hosts: &[u8]) -> String {
+    Vec::from_iter(hosts.iter().copied().map(ip)).join(",")
+}
 
 /// The key and the state of each node in the list of a role in one data center.
 fn states(node: &Rollcall, role: &str, center: &str) -> Vec<(String, String)> {
@@ -83,7 +92,7 @@ fn assert_lists_and_health(node: &Rollcall, own_role: &str) {
     }
     let others = if own_role == "data" { 2 } else { 3 };
     eventually("the data port lists the other data nodes", || {
-        server_list(node.addresses.data, "data")[HERE] == json!(vec!["127.0.0.5"; others])
+        server_list(node.addresses.data, "data")[HERE] == json!(vec![ip(5); others])
     });
     let at = node.addresses;
     for (role, port) in [
@@ -150,36 +159,32 @@ fn every_role_lists_all_nodes_and_reports_only_its_own_health() {
 
 /// Each of these requests is refused with its reason, and none adds or removes a Raft member.
 fn assert_impossible_changes_change_nothing(node: &Rollcall, meta: &Rollcall, data: &str) {
-    let replace = format!("127.0.0.2,127.0.0.3,{data}");
+    let replace = format!("{},{data}", ips(&[2, 3]));
     for (action, addresses, reason) in [
         ("changePeer", &*replace, "stop the node first"),
         (
             "changePeer",
-            &format!("{replace},127.0.0.4,127.0.0.9"),
+            &format!("{replace},{}", ips(&[4, 9])),
             "no node has the address",
         ),
-        (
-            "changePeer",
-            "127.0.0.2,127.0.0.3,127.0.0.4,127.0.0.5",
-            "several nodes",
-        ),
-        ("resetPeer", "127.0.0.2,127.0.0.3", "must be only"),
+        ("changePeer", &ips(&[2, 3, 4, 5]), "several nodes"),
+        ("resetPeer", &ips(&[2, 3]), "must be only"),
     ] {
         assert_refused(&manage(node, action, addresses), reason);
     }
     assert_refused(
-        &remove_peers(node, &json!({ "127.0.0.4": HERE })),
+        &remove_peers(node, &json!({ ip(4): HERE })),
         "stop the node first",
     );
     assert_refused(
-        &remove_peers(node, &json!({ "127.0.0.4": "west" })),
+        &remove_peers(node, &json!({ ip(4): "west" })),
         "data center",
     );
     let mut command = Command::new(binary());
     command.args(["meta", "replace", "n2", "data-0", "--http"]);
     let output = command.arg(node.addresses.meta.to_string()).output();
     assert_eq!(output.expect("the program runs").status.code(), Some(1));
-    assert_eq!(peers(node), json!(["127.0.0.2", "127.0.0.3", "127.0.0.4"]));
+    assert_eq!(peers(node), json!([ip(2), ip(3), ip(4)]));
     assert_eq!(raft_members(meta), 3);
 }
 
@@ -187,52 +192,42 @@ fn assert_impossible_changes_change_nothing(node: &Rollcall, meta: &Rollcall, da
 fn voters_that_have_no_other_role_change_completely_or_not_at_all() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_single_role_nodes(1, 1);
-    wait_until_settled(&nodes);
     for meta in &nodes[..3] {
         assert_eq!(raft_members(meta), 3, "the Raft status is up to date");
     }
     let listed = http::get(nodes[0].addresses.meta, "/digest/data/node/query").json();
-    let data = listed[HERE]["127.0.0.5"]["address"]
+    let data = listed[HERE][ip(5)]["address"]
         .as_str()
         .expect("the data node");
     assert_impossible_changes_change_nothing(&nodes[4], &nodes[0], data);
 
     nodes[2].stop();
 
-    wait_for_fault(&nodes[4], &["127.0.0.4", "is down"]);
-    let unknown = json!({ "127.0.0.4": HERE, "127.0.0.9": HERE });
-    assert_refused(&remove_peers(&nodes[0], &unknown), "127.0.0.9");
-    assert_eq!(
-        peers(&nodes[0]),
-        json!(["127.0.0.2", "127.0.0.3", "127.0.0.4"])
-    );
+    wait_for_fault(&nodes[4], &[&ip(4), "is down"]);
+    let unknown = json!({ ip(4): HERE, ip(9): HERE });
+    assert_refused(&remove_peers(&nodes[0], &unknown), &ip(9));
+    assert_eq!(peers(&nodes[0]), json!([ip(2), ip(3), ip(4)]));
     // An election on a busy machine can fail a request, which may then be repeated.
     eventually("the stopped voter is replaced", || {
-        manage(
-            &nodes[4],
-            "changePeer",
-            &format!("127.0.0.2,127.0.0.3,{data}"),
-        )["success"]
-            == true
+        manage(&nodes[4], "changePeer", &format!("{},{data}", ips(&[2, 3])))["success"] == true
     });
     eventually("no other Raft member is left", || {
-        peers(&nodes[0]) == json!(["127.0.0.2", "127.0.0.3", "127.0.0.5"])
-            && raft_members(&nodes[0]) == 3
+        peers(&nodes[0]) == json!([ip(2), ip(3), ip(5)]) && raft_members(&nodes[0]) == 3
     });
 
     nodes[1].kill();
 
     eventually("the killed voter is removed", || {
-        remove_peers(&nodes[0], &json!({ "127.0.0.3": HERE }));
-        peers(&nodes[0]) == json!(["127.0.0.2", "127.0.0.5"])
+        remove_peers(&nodes[0], &json!({ ip(3): HERE }));
+        peers(&nodes[0]) == json!([ip(2), ip(5)])
     });
 
     nodes[3].kill();
 
     eventually("the last meta node continues alone", || {
-        manage(&nodes[0], "resetPeer", "127.0.0.2")["success"] == true
+        manage(&nodes[0], "resetPeer", &ip(2))["success"] == true
     });
     eventually("it is the only voter", || {
-        peers(&nodes[0]) == json!(["127.0.0.2"])
+        peers(&nodes[0]) == json!([ip(2)])
     });
 }

@@ -1,13 +1,13 @@
 //! A session node behind a network with little bandwidth.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
+use rollcall_tests::addresses::{free_port, own_ip};
 use rollcall_tests::cluster_checks::wait_until_settled;
-use rollcall_tests::program::free_port;
 use rollcall_tests::{Cluster, Rollcall, eventually, http};
 
 const TEXT_BYTES: u64 = 50_000;
@@ -73,7 +73,7 @@ fn has_backlog(node: &Rollcall) -> bool {
 fn a_slow_link_carries_each_list_once_and_only_its_newest_version() {
     let mut cluster = Cluster::new();
     cluster.peer_addresses.truncate(1);
-    let listen = free_port(Ipv4Addr::new(127, 0, 0, 5));
+    let listen = free_port(own_ip(5));
     let proxy = SlowProxy::to(listen);
     let options = cluster.non_meta_options("far").set("node.roles", "session");
     let options = options

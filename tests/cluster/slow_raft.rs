@@ -7,8 +7,9 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rollcall_tests::cluster::leader;
 use rollcall_tests::preload::FaultyDisk;
-use rollcall_tests::{Cluster, Options, Rollcall, cpu, eventually, http};
+use rollcall_tests::{Cluster, Rollcall, cpu, eventually, http};
 
 /// Half of a round trip of 300 ms.
 const LINK_DELAY: Duration = Duration::from_millis(150);
@@ -55,20 +56,9 @@ fn forward(from: &TcpStream, to: &TcpStream, is_slow: Arc<AtomicBool>) {
     });
 }
 
-fn start_nodes(options: impl Fn(usize) -> Options) -> Vec<Rollcall> {
-    thread::scope(|scope| {
-        let starting = [0, 1, 2]
-            .map(options)
-            .map(|it| scope.spawn(move || Rollcall::with(it)));
-        starting.map(|node| node.join().expect("it starts")).into()
-    })
-}
-
 /// Kills the leader. The others must elect a new one and commit an operator's change.
 fn fail_over_and_commit(mut nodes: Vec<Rollcall>, slow_down: impl FnOnce()) {
-    let leads = |node: &Rollcall| node.metric("rollcall_raft_leads") == 1;
-    eventually("a node leads", || nodes.iter().any(leads));
-    let leader = nodes.iter().position(leads).unwrap_or_default();
+    let leader = leader(&nodes);
     slow_down();
     drop(nodes.remove(leader));
     cpu::release();
@@ -88,8 +78,8 @@ fn a_leader_is_elected_and_commits_with_a_round_trip_of_300_ms() {
     let (cluster, is_slow) = (Cluster::new(), Arc::<AtomicBool>::default());
     let peers = cluster.peer_addresses.iter();
     let relays: Vec<_> = peers.map(|to| start_relay(*to, &is_slow)).collect();
-    let nodes = start_nodes(|index| {
-        let options = cluster.options(index).set("cluster.meta", relays.join(","));
+    let nodes = cluster.start_all_with(|index, options| {
+        let options = options.set("cluster.meta", relays.join(","));
         options.set("cluster.advertise", &relays[index])
     });
 
@@ -99,7 +89,7 @@ fn a_leader_is_elected_and_commits_with_a_round_trip_of_300_ms() {
 #[test]
 fn a_leader_is_elected_and_commits_with_fsyncs_of_500_ms() {
     let (cluster, disk) = (Cluster::new(), FaultyDisk::build());
-    let nodes = start_nodes(|index| disk.attach(cluster.options(index)));
+    let nodes = cluster.start_all_with(|_, options| disk.attach(options));
 
     fail_over_and_commit(nodes, || disk.slow_down());
 }

@@ -9,15 +9,16 @@ use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use rand::rngs::SmallRng;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, date_time_ymd};
 use rollcall_core::cluster::link::{
     Advertised, DialTarget, Handshake, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles,
 };
 use rollcall_core::model::names::NodeId;
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::frame::Frame;
-use rollcall_tests::program::{free_port, signal};
+use rollcall_tests::program::signal;
 use rollcall_tests::{Certificates, Options, Rollcall};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;

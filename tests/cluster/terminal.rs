@@ -5,7 +5,6 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::program::{Addresses, binary, signal};
 use rollcall_tests::text::Text;
 use rollcall_tests::{
@@ -70,8 +69,6 @@ on_one_and_two_cores!(the_service_that_changes_most_is_on_top_with_those_who_pub
 fn any_node_of_a_cluster_tells_what_changes_anywhere_and_how_busy_the_others_are() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all();
-    // The recent changes of a service do not move with its slot.
-    wait_until_settled(&nodes);
     let mut client = nodes[0].client();
     let mut other = nodes[1].client();
     other.register_ok(&Registration::new("shop", "sees").subscribe("global"));

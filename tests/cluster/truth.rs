@@ -3,17 +3,12 @@
 
 use std::net::TcpStream;
 
+use rollcall_tests::cluster::restart_all;
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
 };
 use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{Cluster, Rollcall, eventually, http};
-
-fn start(cluster: &Cluster) -> Vec<Rollcall> {
-    let nodes = cluster.start_all();
-    wait_until_settled(&nodes);
-    nodes
-}
 
 /// Asserts that this node reports both publishers and both subscribers of each service, whichever
 /// nodes they are connected to.
@@ -38,7 +33,7 @@ fn tells_of_the_whole_cluster(node: &Rollcall) {
 #[test]
 fn what_is_published_at_any_node_is_listed_at_all() {
     let cluster = Cluster::new();
-    let nodes = start(&cluster);
+    let nodes = cluster.start_all();
     let mut first = publisher(&nodes[0], "first");
     let second = publisher(&nodes[1], "second");
     let _third = publisher(&nodes[2], "third");
@@ -60,13 +55,13 @@ fn what_is_published_at_any_node_is_listed_at_all() {
 #[test]
 fn a_killed_owner_is_followed_by_its_copies_and_nobody_is_shown_less() {
     let cluster = Cluster::new();
-    let mut nodes = start(&cluster);
+    let mut nodes = cluster.start_all();
     let mut first = publisher(&nodes[0], "first");
     let _second = publisher(&nodes[1], "second");
     let mut watching = subscribers(&nodes[..2]);
     assert_all_receive(&mut watching, &["first", "second"]);
 
-    nodes[2].kill();
+    nodes[2].kill_now();
     first.publish_all(&services(), "first", 2, "after");
 
     assert_all_receive(&mut watching, &["after", "second"]);
@@ -81,7 +76,7 @@ fn a_killed_owner_is_followed_by_its_copies_and_nobody_is_shown_less() {
 #[test]
 fn a_node_that_stood_still_keeps_its_clients_and_shows_what_it_missed() {
     let cluster = Cluster::new();
-    let nodes = start(&cluster);
+    let nodes = cluster.start_all();
     let mut first = publisher(&nodes[0], "first");
     let mut second = publisher(&nodes[2], "second");
     let mut watching = subscribers(&nodes);
@@ -105,7 +100,7 @@ fn a_node_that_stood_still_keeps_its_clients_and_shows_what_it_missed() {
 fn nodes_that_were_all_killed_show_nobody_less_in_whatever_order_they_are_back() {
     for order in [[0, 1, 2], [2, 0, 1]] {
         let cluster = Cluster::new();
-        let mut nodes = start(&cluster);
+        let mut nodes = cluster.start_all();
         let all = ["first", "second", "third"];
         let publishers = nodes.iter().zip(all);
         let publishers: Vec<_> = publishers.map(|(node, it)| publisher(node, it)).collect();
@@ -113,15 +108,11 @@ fn nodes_that_were_all_killed_show_nobody_less_in_whatever_order_they_are_back()
         assert_all_receive(&mut watching, &all);
 
         nodes.iter().for_each(Rollcall::wait_for_journal);
-        nodes.iter_mut().for_each(Rollcall::kill);
+        nodes.iter_mut().for_each(Rollcall::kill_now);
         drop((publishers, watching));
         let (first, last) = (order[0].min(order[1]), order[0].max(order[1]));
         let (before, behind) = nodes.split_at_mut(last);
-        std::thread::scope(|scope| {
-            // Two nodes form a majority, so neither gets ready without the other.
-            scope.spawn(|| before[first].restart());
-            scope.spawn(|| behind[0].restart());
-        });
+        restart_all([&mut before[first], &mut behind[0]]);
 
         let back = [&nodes[order[0]], &nodes[order[1]]];
         for node in back {
@@ -141,9 +132,9 @@ fn nodes_that_were_all_killed_show_nobody_less_in_whatever_order_they_are_back()
 #[test]
 fn what_a_node_was_given_twice_is_there_after_all_were_killed() {
     let cluster = Cluster::new();
-    let mut nodes = start(&cluster);
+    let mut nodes = cluster.start_all();
     let quiet = publisher(&nodes[0], "quiet");
-    nodes[2].kill();
+    nodes[2].kill_now();
     nodes[2].restart();
     wait_until_settled(&nodes);
     drop(nodes.remove(1));
@@ -151,13 +142,9 @@ fn what_a_node_was_given_twice_is_there_after_all_were_killed() {
     assert_all_receive(&mut subscribers(&nodes), &["quiet"]);
 
     nodes.iter().for_each(Rollcall::wait_for_journal);
-    nodes.iter_mut().for_each(Rollcall::kill);
+    nodes.iter_mut().for_each(Rollcall::kill_now);
     drop(quiet);
-    std::thread::scope(|scope| {
-        for node in &mut nodes {
-            scope.spawn(|| node.restart());
-        }
-    });
+    restart_all(&mut nodes);
 
     assert_all_receive(&mut subscribers(&nodes), &["quiet"]);
 }
@@ -166,7 +153,6 @@ fn what_a_node_was_given_twice_is_there_after_all_were_killed() {
 fn nodes_that_have_one_role_each_show_one_truth() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_single_role_nodes(3, 2);
-    wait_until_settled(&nodes);
     for node in &nodes[..6] {
         let refused = TcpStream::connect(node.addresses.bolt);
         assert!(refused.is_err(), "it serves no clients");
@@ -183,7 +169,7 @@ fn nodes_that_have_one_role_each_show_one_truth() {
 
     // A change of the slot table cannot finish without the meta nodes.
     wait_until_settled(&nodes);
-    nodes[..3].iter_mut().for_each(Rollcall::kill);
+    nodes[..3].iter_mut().for_each(Rollcall::kill_now);
     first.publish_all(&services(), "first", 3, "without meta");
     assert_all_receive(&mut watching, &["without meta", "second"]);
 }

@@ -8,7 +8,8 @@ use std::process::Command;
 use std::time::Instant;
 
 use rollcall_core::limits::DNS_WAIT_TIMEOUT;
-use rollcall_tests::program::{binary, free_port};
+use rollcall_tests::addresses::free_port;
+use rollcall_tests::program::binary;
 use rollcall_tests::{Options, RawClient, Registration, Rollcall, Text, WAIT_TIMEOUT, eventually};
 
 const ECHO: &str = "com.example.Echo";

@@ -3,8 +3,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::grpc::NacosGrpcClient;
-use rollcall_tests::program::free_port;
 use rollcall_tests::{Options, Rollcall, drivers};
 use serde_json::json;
 

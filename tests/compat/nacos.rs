@@ -12,8 +12,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::{Duration, Instant};
 
-use rollcall_tests::cluster_checks::wait_until_settled;
-use rollcall_tests::program::free_port;
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::{
     ClientKind, Cluster, EVERY_NACOS_CLIENT, Options, Rollcall, SimClient, Text, cpu, eventually,
     http, timing,
@@ -171,7 +170,7 @@ fn a_node_that_was_killed_or_stopped_comes_back_and_no_nacos_client_sees_a_list_
         node.wait_for_journal();
         match is_orderly {
             true => assert!(node.stop().success()),
-            false => node.kill(),
+            false => node.kill_now(),
         }
         node.restart();
 
@@ -203,7 +202,6 @@ const PERSISTENT: [ClientKind; 5] = [
 fn what_clients_register_as_persistent_outlives_them_and_the_node_that_published_it() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let mut clients: Vec<_> = (PERSISTENT.iter().zip(nodes.iter().cycle()))
         .map(|(&kind, node)| SimClient::connected_to(kind, node))
         .collect();
@@ -222,7 +220,7 @@ fn what_clients_register_as_persistent_outlives_them_and_the_node_that_published
     last.kill();
     clients.drain(..3).for_each(SimClient::kill);
     // Wait longer than the grace period for the clients of a lost node.
-    nodes.remove(1).kill();
+    nodes.remove(1).kill_now();
     let seen = observer.lists_during("sees", Duration::from_secs(20));
     assert!(
         seen.iter()
@@ -256,8 +254,6 @@ fn always_finds_a_provider(kind: ClientKind) {
     let mut consumer = SimClient::connected_to(kind, &node);
     consumer.subscribe("echo", "echo", "");
     consumer.wait_for_call("echo", &first_at);
-    node.wait_for_journal();
-
     node.kill();
     node.restart();
 

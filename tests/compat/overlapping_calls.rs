@@ -1,6 +1,5 @@
 //! Nacos calls that overlap on one connection, and the push that repairs a client's cache.
 
-use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::{Cluster, Options, Rollcall};
 use serde_json::{Value as Json, json};
@@ -34,7 +33,6 @@ fn provider_of(node: &Rollcall, ports: &[u16]) -> NacosGrpcClient {
 fn every_overlapping_call_succeeds_and_is_about_its_own_service() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let ports = Vec::from_iter(1..=16);
     let _provider = provider_of(&nodes[0], &ports);
     let mut client = NacosGrpcClient::connect(nodes[1].nacos_grpc());

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use rollcall_tests::access::Key;
-use rollcall_tests::cluster_checks::{services, wait_until_settled};
+use rollcall_tests::addresses::free_port;
+use rollcall_tests::cluster_checks::services;
 use rollcall_tests::grpc::NacosGrpcClient;
-use rollcall_tests::program::free_port;
 use rollcall_tests::{Cluster, Options, Registration, Rollcall, cpu, eventually, http};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
@@ -125,7 +125,6 @@ fn prometheus_logs_in_and_scrapes_the_instances_of_every_protocol() {
 fn prometheus_keeps_its_targets_and_finds_new_ones_when_a_node_is_killed() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let (services, at) = (services(), nodes[0].addresses.session.to_string());
     let provider = RefCell::new(nodes[0].client());
     provider.borrow_mut().publish_all(&services, "a", 1, &at);

@@ -58,10 +58,7 @@ fn clients_survive_a_restart_in_order(cores: usize) {
 on_one_and_two_cores!(clients_survive_a_restart_in_order);
 
 fn clients_survive_a_crash(cores: usize) {
-    survives(cores, |node| {
-        node.wait_for_journal();
-        node.kill();
-    });
+    survives(cores, Rollcall::kill);
 }
 on_one_and_two_cores!(clients_survive_a_crash);
 

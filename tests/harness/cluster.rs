@@ -1,19 +1,26 @@
 //! A cluster of three real processes. Each has its own address in 127.0.0.0/8 for peer links, or
 //! its own network namespace.
+//!
+//! A cluster is returned once it has formed: the leader is elected, the links are up and the slots are settled.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use tempfile::TempDir;
 
+use crate::addresses::{free_port, own_ip};
+use crate::cluster_checks::wait_until_settled;
 use crate::network::{Host, Network};
-use crate::program::{Options, Rollcall, free_port};
+use crate::program::{Options, Rollcall};
+use crate::{eventually, http, wait_for};
 
 /// The peer port of a node that has its own host.
 const PEER_PORT: u16 = 9614;
 /// A small slot table settles in seconds, even in an unoptimized build.
 const FEW_SLOTS: u16 = 64;
+/// Timers that must not expire just because the host is busy. A test about one of them sets it.
+const LONG_TIMERS: [&str; 2] = ["session.idle_close_ms", "data.return_grace_ms"];
 const SECRET: &str = "correct-horse-battery-staple";
 
 /// The peer addresses, shared secret and settings of a three-node cluster.
@@ -38,11 +45,14 @@ impl Default for Cluster {
 impl Cluster {
     /// Prepares a cluster on loopback addresses without starting any node.
     pub fn new() -> Self {
-        let links = (2..5).map(|last| free_port(Ipv4Addr::new(127, 0, 0, last)));
-        Self::at(links.collect(), Vec::new())
+        let links = (2..5).map(|last| free_port(own_ip(last)));
+        Self {
+            settings: LONG_TIMERS.map(|key| (key, "600000".to_owned())).into(),
+            ..Self::at(links.collect(), Vec::new())
+        }
     }
 
-    /// Prepares a cluster in which each node has its own host.
+    /// Prepares a cluster in which each node has its own host. It has the default timers, which detect network faults.
     pub fn on(network: &Network) -> Self {
         let hosts = network.hosts.iter();
         let links = hosts.map(|host| SocketAddr::from((host.ip, PEER_PORT)));
@@ -76,6 +86,13 @@ impl Cluster {
     #[must_use]
     pub fn set(mut self, key: &'static str, value: impl ToString) -> Self {
         self.settings.push((key, value.to_string()));
+        self
+    }
+
+    /// Uses the server's default timers instead of long ones.
+    #[must_use]
+    pub fn default_timers(mut self) -> Self {
+        self.settings.retain(|(key, _)| !LONG_TIMERS.contains(key));
         self
     }
 
@@ -129,7 +146,7 @@ impl Cluster {
         self.options(0)
             .set("node.roles", "session,data")
             .set("node.name", name)
-            .set("cluster.listen", free_port(Ipv4Addr::new(127, 0, 0, 5)))
+            .set("cluster.listen", free_port(own_ip(5)))
     }
 
     /// The data directory of node `index`.
@@ -143,15 +160,30 @@ impl Cluster {
         Rollcall::on(self.options(index), &data_dir)
     }
 
-    /// Starts all three nodes concurrently.
+    /// Starts all meta nodes and waits until the cluster has formed.
     pub fn start_all(&self) -> Vec<Rollcall> {
-        start_concurrently((0..3).map(|index| move || self.start(index)))
+        self.start_all_with(|_, options| options)
     }
 
-    /// Starts all three nodes concurrently, with their Nacos ports enabled.
+    /// Like [`Self::start_all`], with the Nacos ports enabled.
     pub fn start_all_with_nacos(&self) -> Vec<Rollcall> {
-        let start = |index| Rollcall::on(self.options(index).with_nacos(), &self.data_dir(index));
-        start_concurrently((0..3).map(|index| move || start(index)))
+        self.start_all_with(|_, options| options.with_nacos())
+    }
+
+    /// Like [`Self::start_all`]. `adjust` gets the index and the options of each node.
+    pub fn start_all_with(&self, adjust: impl Fn(usize, Options) -> Options) -> Vec<Rollcall> {
+        let nodes = self.start_unsettled(adjust);
+        wait_until_formed(&nodes);
+        nodes
+    }
+
+    /// Starts all meta nodes and returns as soon as each is ready, for tests about the start itself.
+    pub fn start_unsettled(&self, adjust: impl Fn(usize, Options) -> Options) -> Vec<Rollcall> {
+        let indexes = 0..self.peer_addresses.len();
+        let options = indexes.map(|index| (index, adjust(index, self.options(index))));
+        concurrently(options, |(index, options)| {
+            Rollcall::on(options, &self.data_dir(index))
+        })
     }
 
     /// Starts single-role nodes: three meta nodes, then `data` data nodes and `sessions` session
@@ -163,20 +195,66 @@ impl Cluster {
             let guest = move |number| self.non_meta_options(&format!("{role}-{number}"));
             (0..count).map(move |number| guest(number).set("node.roles", role))
         });
-        start_concurrently(
-            metas
-                .chain(guests)
-                .map(|options| move || Rollcall::with(options)),
-        )
+        form(metas.chain(guests), Rollcall::with)
     }
 }
 
-fn start_concurrently<S: FnOnce() -> Rollcall + Send>(
-    starts: impl Iterator<Item = S>,
+/// Starts one node for each item, concurrently, and waits until they have formed a cluster.
+pub fn form<T: Send>(
+    items: impl IntoIterator<Item = T>,
+    start: impl Fn(T) -> Rollcall + Sync,
 ) -> Vec<Rollcall> {
+    let nodes = concurrently(items, start);
+    wait_until_formed(&nodes);
+    nodes
+}
+
+/// Restarts stopped nodes concurrently, because none becomes ready without a majority. Does not wait for the slots.
+pub fn restart_all<'a>(nodes: impl IntoIterator<Item = &'a mut Rollcall>) {
+    concurrently(nodes, Rollcall::restart);
+}
+
+/// Waits until one of these nodes is the Raft leader, and returns its index.
+#[track_caller]
+pub fn leader(nodes: &[Rollcall]) -> usize {
+    let leads =
+        |node: &Rollcall| node.options.has_role("meta") && node.metric("rollcall_raft_leads") == 1;
+    wait_for("a node leads", || nodes.iter().position(leads))
+}
+
+fn wait_until_formed(nodes: &[Rollcall]) {
+    let metas = || nodes.iter().filter(|node| node.options.has_role("meta"));
+    for node in metas() {
+        eventually("a leader is elected and every meta node votes", || {
+            let status = http::get(node.addresses.session, "/api/cluster").json();
+            let voters = status["raft"]["voters"].as_array().map(Vec::len);
+            !status["leader"].is_null() && voters == Some(metas().count())
+        });
+    }
+    for node in nodes {
+        eventually("every node has a link to every meta node", || {
+            metas().all(|meta| meta.pid() == node.pid() || has_link(node, meta))
+        });
+    }
+    wait_until_settled(nodes);
+}
+
+fn has_link(from: &Rollcall, to: &Rollcall) -> bool {
+    let status = http::get(from.addresses.session, "/api/links").json();
+    let mut links = status["links"].as_array().into_iter().flatten();
+    links.any(|link| link["direction"] == "out" && link["peer"]["name"] == to.options.name())
+}
+
+fn concurrently<T: Send, R: Send>(
+    items: impl IntoIterator<Item = T>,
+    start: impl Fn(T) -> R + Sync,
+) -> Vec<R> {
     std::thread::scope(|scope| {
-        let starting: Vec<_> = starts.map(|start| scope.spawn(start)).collect();
+        let starting: Vec<_> = items
+            .into_iter()
+            .map(|item| scope.spawn(|| start(item)))
+            .collect();
         let started = starting.into_iter().map(|node| node.join());
-        started.map(|node| node.expect("it starts")).collect()
+        started.map(|node| node.expect("the node starts")).collect()
     })
 }

@@ -8,6 +8,7 @@ pub fn services() -> Vec<String> {
 }
 
 /// Waits until every node owns about its share of the slots and no slot is moving.
+#[track_caller]
 pub fn wait_until_settled(nodes: &[Rollcall]) {
     for node in nodes {
         eventually("slots are where they shall be", || {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 pub use hickory_proto::op::{Message, ResponseCode};
 pub use hickory_proto::rr::RecordType;
 
-use crate::program::free_port;
+use crate::addresses::free_port;
 use crate::{Options, Rollcall, WAIT_TIMEOUT};
 
 /// The server fails a query that has waited this long, which happens on a loaded host.

@@ -43,12 +43,18 @@ pub fn get(server: SocketAddr, path: &str) -> Reply {
 /// Sends a GET request to a port with a stalled core. A connection that gets no response in time is
 /// replaced, because the kernel may have assigned it to that core.
 pub fn get_from_running_core(server: SocketAddr, path: &str) -> Reply {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n");
-    let mut replies =
-        (0..100).filter_map(|_| exchange_within(server, &request, Duration::from_secs(1)));
+    let mut replies = (0..100).filter_map(|_| try_get(server, path, Duration::from_secs(1)));
     replies
         .next()
         .unwrap_or_else(|| panic!("no core answers {path}"))
+}
+
+/// Sends a GET request. Returns `None` if the server is unreachable or does not respond in time.
+pub(crate) fn try_get(server: SocketAddr, path: &str, timeout: Duration) -> Option<Reply> {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n\r\n");
+    let mut stream = TcpStream::connect_timeout(&server, timeout).ok()?;
+    stream.write_all(request.as_bytes()).ok()?;
+    read_reply(stream, timeout)
 }
 
 /// Sends a POST request with a JSON body.
@@ -137,11 +143,11 @@ pub fn exchange(server: SocketAddr, request: &str) -> Reply {
 
 /// Sends a raw request and reads the response. Returns `None` if the server closes without one.
 pub fn try_exchange(server: SocketAddr, request: &str) -> Option<Reply> {
-    exchange_within(server, request, WAIT_TIMEOUT)
+    read_reply(begin(server, request.as_bytes()), WAIT_TIMEOUT)
 }
 
-fn exchange_within(server: SocketAddr, request: &str, timeout: Duration) -> Option<Reply> {
-    let (mut stream, mut bytes) = (begin(server, request.as_bytes()), Vec::new());
+fn read_reply(mut stream: TcpStream, timeout: Duration) -> Option<Reply> {
+    let mut bytes = Vec::new();
     stream.set_read_timeout(Some(timeout)).expect("a socket");
     // A server that rejects a partly read request resets the connection. A response received before
     // the reset still counts.

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+pub mod addresses;
 pub mod browser;
 pub mod bystander;
 pub mod client;
@@ -13,6 +14,7 @@ pub mod cluster;
 pub mod cluster_checks;
 pub mod config;
 pub mod container;
+mod context;
 pub mod cpu;
 pub mod dns;
 pub mod drivers;
@@ -40,9 +42,10 @@ pub mod systemd;
 pub mod text;
 pub mod timing;
 pub mod tls;
+mod waiting;
 pub mod workload;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub use client::{ObservedList, SimClient};
 pub use cluster::Cluster;
@@ -55,6 +58,7 @@ pub use raw::{Acknowledge, RawClient};
 pub use relay::Relay;
 pub use text::Text;
 pub use tls::{Certificates, Tunnel};
+pub use waiting::{eventually, wait_for};
 
 /// How long a test waits for an expected event. A third-party client may take 10 s to reconnect
 /// after a restart, a node may take 30 s to get its share of the slots, and tests share a few
@@ -81,15 +85,4 @@ macro_rules! on_one_and_two_cores {
             }
         }
     };
-}
-
-/// Polls until a condition holds. Use it only for state that produces no event to wait for, such as
-/// a count on an admin page.
-pub fn eventually(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "never so: {what}");
-        // Pause, so that polling does not take the CPU from the process under test.
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }

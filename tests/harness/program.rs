@@ -7,18 +7,18 @@ use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::Value as Json;
-use socket2::{Domain, Socket, Type};
 use tempfile::TempDir;
 
+use crate::addresses::{NACOS_OFFSET, free_port, is_free};
 use crate::network::Host;
 use crate::raw::RawClient;
+use crate::waiting::{Reported, timeout_report};
 use crate::{WAIT_TIMEOUT, cpu, epoll_tier, eventually, http};
 
 /// The listen addresses of a node.
@@ -32,32 +32,6 @@ pub struct Addresses {
     pub meta: SocketAddr,
     /// The data HTTP port: datum queries.
     pub data: SocketAddr,
-}
-
-/// Returns a free port outside the ephemeral range. A client that reconnects to an ephemeral port
-/// while no server listens there can end up connected to itself.
-pub fn free_port(ip: Ipv4Addr) -> SocketAddr {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let start = u16::try_from(std::process::id() % 50).expect("below 50") * 100;
-    let candidates = std::iter::repeat_with(|| {
-        let index = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 5_000;
-        // Reserve every other block of 1,000 ports for gRPC, so that a restarting node also finds
-        // that port free.
-        22_000 + index / NACOS_OFFSET * 2 * NACOS_OFFSET + index % NACOS_OFFSET
-    });
-    let addresses = candidates.map(|port| SocketAddr::from((ip, port)));
-    addresses
-        .take(5_000)
-        .find(|address| is_free(*address))
-        .expect("a port is free")
-}
-
-/// Whether a listener could be bound to the address. The check does not listen: a child process that
-/// another thread is starting would hold the socket, and with it the port, until its `exec`.
-fn is_free(address: SocketAddr) -> bool {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
-    socket.set_reuse_address(true).expect("a TCP socket");
-    socket.bind(&address.into()).is_ok()
 }
 
 impl Addresses {
@@ -164,6 +138,20 @@ impl Options {
         self
     }
 
+    fn get(&self, key: &str) -> Option<&str> {
+        let setting = self.settings.iter().rfind(|(known, _)| *known == key);
+        setting.map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        self.get("node.name").unwrap_or("standalone")
+    }
+
+    pub(crate) fn has_role(&self, role: &str) -> bool {
+        self.get("node.roles")
+            .is_none_or(|roles| roles.contains(role))
+    }
+
     /// Enables the Nacos ports. See [`Rollcall::nacos`].
     pub fn with_nacos(self) -> Self {
         let grpc = |mut http: SocketAddr| {
@@ -229,8 +217,6 @@ impl Options {
 
 /// The setting for the address that Nacos clients are configured with.
 const NACOS: &str = "nacos.http";
-/// Nacos gRPC clients connect to the HTTP port plus this offset.
-const NACOS_OFFSET: u16 = 1_000;
 
 /// The log message of a node that is ready to serve.
 const READY: &str = "ready";
@@ -242,10 +228,11 @@ const WAITING_TO_JOIN: &str =
 #[derive(Debug)]
 pub struct Rollcall {
     process: Child,
-    options: Options,
+    pub(crate) options: Options,
     data_dir: PathBuf,
     /// The temporary data directory, if any, which is removed with the node.
     _temporary: Option<TempDir>,
+    _reported: Reported,
     log: Arc<Mutex<Vec<String>>>,
     /// The listen addresses.
     pub addresses: Addresses,
@@ -279,12 +266,14 @@ impl Rollcall {
         let host = options.host.as_ref();
         let addresses = host.map_or_else(Addresses::free, |host| Addresses::default_ports(host.ip));
         let log = Arc::default();
+        let reported = Reported::new(options.name(), addresses.session);
         let process = launch(&options, &addresses, data_dir, &log, awaited_message);
         let node = Self {
             process,
             options,
             data_dir: data_dir.to_owned(),
             _temporary: None,
+            _reported: reported,
             log,
             addresses,
         };
@@ -298,6 +287,7 @@ impl Rollcall {
         let (addresses, log) = (Addresses::free(), Arc::default());
         let (process, _) = spawn(&options, &addresses, temporary.path(), &log, READY);
         Self {
+            _reported: Reported::new(options.name(), addresses.session),
             process,
             options,
             data_dir: temporary.path().to_owned(),
@@ -360,8 +350,17 @@ impl Rollcall {
         self.wait_for_exit(WAIT_TIMEOUT)
     }
 
-    /// Kills the process with SIGKILL.
+    /// Waits until the journal has every change so far, and then kills the process with SIGKILL.
     pub fn kill(&mut self) {
+        if self.options.has_role("data") && self.options.get("data.journal") != Some("off") {
+            self.wait_for_journal();
+        }
+        self.kill_now();
+    }
+
+    /// Kills the process without waiting for the journal: for a node that is frozen or under load, for nodes that fail together, and for
+    /// tests of what survives a crash at any moment.
+    pub fn kill_now(&mut self) {
         self.process.kill().expect("a process of ours");
         self.process.wait().expect("a process of ours");
     }
@@ -391,7 +390,7 @@ impl Rollcall {
             .recv_timeout(deadline.saturating_duration_since(Instant::now()))
             .is_ok()
         {}
-        self.kill();
+        self.kill_now();
     }
 
     /// Restarts the stopped node with a different number of cores.
@@ -543,8 +542,8 @@ pub fn wait(process: &mut Child, within: Duration) -> ExitStatus {
         }
         assert!(
             Instant::now() < deadline,
-            "process {} did not end within {within:?}",
-            process.id()
+            "{}",
+            timeout_report(&format!("process {} exits ({within:?})", process.id()))
         );
         // The standard library has no wait with a deadline.
         std::thread::sleep(Duration::from_millis(5));
@@ -632,15 +631,14 @@ fn launch(
     match ready.recv_timeout(WAIT_TIMEOUT) {
         Ok(()) => process,
         Err(end) => {
-            let _ = process.kill();
-            let why = if end == RecvTimeoutError::Timeout {
-                "did not get ready"
-            } else {
-                "ended at start"
+            let why = match end {
+                RecvTimeoutError::Timeout => timeout_report(&format!("the node logs {until:?}")),
+                RecvTimeoutError::Disconnected => "the node exited during its start".to_owned(),
             };
+            let _ = process.kill();
             // Release the lock before panicking, so that the node's `Drop` can still read the log.
             let log = log.lock().expect("no reader panics").join("\n");
-            panic!("the server {why}:\n{log}");
+            panic!("{why}\nthe log of the node:\n{log}");
         }
     }
 }
@@ -652,10 +650,12 @@ fn spawn(
     log: &Arc<Mutex<Vec<String>>>,
     until: &'static str,
 ) -> (Child, Receiver<()>) {
-    let mut process = options
-        .command(addresses, data_dir)
-        .spawn()
-        .expect("the server's binary runs");
+    let mut command = options.command(addresses, data_dir);
+    let process = match options.cores {
+        1 => cpu::with_affinity(|| command.spawn()),
+        _ => command.spawn(),
+    };
+    let mut process = process.expect("the server's binary runs");
     let errors = process.stderr.take().expect("it was piped");
     let ready = spawn_log_reader(BufReader::new(errors), Arc::clone(log), until);
     (process, ready)

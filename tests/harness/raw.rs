@@ -16,6 +16,7 @@ use crate::frame::{Frame, FrameKind, HEARTBEAT};
 use crate::hessian::Value;
 use crate::messages::{self, List, PushedConfig, RegisterResult, Registration};
 use crate::text::Text;
+use crate::waiting::timeout_report;
 
 /// How a raw client responds to a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -246,7 +247,11 @@ impl RawClient {
             if is_match(&list) {
                 return list;
             }
-            assert!(Instant::now() < deadline, "the last list is {list:?}");
+            assert!(
+                Instant::now() < deadline,
+                "{}\nthe last list: {list:?}",
+                timeout_report("a list matches")
+            );
         }
     }
 
@@ -349,7 +354,8 @@ impl RawClient {
             let left = deadline.saturating_duration_since(Instant::now());
             assert!(
                 !left.is_zero(),
-                "{wanted} did not come in time; heard: {:?}",
+                "{}\nreceived: {:?}",
+                timeout_report(&format!("{wanted} arrives")),
                 self.received
             );
             self.stream

@@ -44,7 +44,7 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
             wait_for_all_clients(node);
         }
         workload.run_for(incarnation);
-        node.kill();
+        node.kill_now();
         if kill % 4 == 0 {
             node.restart_on_and_kill(CORES, Duration::from_millis(random.below(START_MS_MAX)));
         }

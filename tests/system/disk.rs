@@ -211,7 +211,7 @@ fn heals(node: &Rollcall) {
 }
 
 fn survives_a_crash(node: &mut Rollcall, round: i64, shown: &[List]) {
-    node.kill();
+    node.kill_now();
     node.restart();
     shows_again(node, round, shown);
 }
@@ -314,7 +314,6 @@ fn a_disk_that_fails_to_sync_stops_no_push_and_heals_once_it_can(cores: usize) {
     disk.behind.make_room();
     heals(&node);
     let (round, shown) = pass();
-    node.wait_for_journal();
     node.kill();
     disk.remount();
     node.restart();
@@ -343,7 +342,7 @@ fn a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated(cores: usize) {
     };
     eventually("each shard is marked", || marks() == cores);
 
-    node.kill();
+    node.kill_now();
     drop(publisher);
     disk.make_room();
     node.restart();
@@ -398,8 +397,6 @@ fn a_start_on_a_full_disk_serves_what_is_there(cores: usize) {
     let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
     let (mut publisher, mut before) = (node.client(), observer(&node));
     let shown = pass(1, &mut publisher, &mut before);
-    node.wait_for_journal();
-
     node.kill();
     disk.fill();
     node.restart();

@@ -1,9 +1,9 @@
 //! A node that is cut off from its peers, while clients still reach it, sends its clients away and
 //! serves those that come back.
 
-use std::cell::Cell;
 use std::time::Duration;
 
+use rollcall_tests::cluster::leader;
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
 };
@@ -25,23 +25,12 @@ impl Site {
     fn new(isolates_leader: bool) -> Self {
         let network = Network::of(3);
         let cluster = Cluster::on(&network);
-        let mut nodes: Vec<_> = std::thread::scope(|scope| {
-            let starting = [0, 1, 2].map(|index| {
-                let nacos = format!("{}:8848", network.hosts[index].ip);
-                let options = cluster.options(index).set("nacos.http", nacos);
-                scope.spawn(move || Rollcall::with(options))
-            });
-            starting.map(|node| node.join().expect("it starts")).into()
+        let mut nodes = cluster.start_all_with(|index, options| {
+            options.set("nacos.http", format!("{}:8848", network.hosts[index].ip))
         });
-        wait_until_settled(&nodes);
-        let is_chosen =
-            |node: &Rollcall| (node.metric("rollcall_raft_leads") == 1) == isolates_leader;
-        let chosen = Cell::new(None);
-        eventually("a node has the wanted role", || {
-            chosen.set(nodes.iter().position(is_chosen));
-            chosen.get().is_some()
-        });
-        let chosen = chosen.get().expect("it was found");
+        let leader = leader(&nodes);
+        let follower = usize::from(leader == 0);
+        let chosen = if isolates_leader { leader } else { follower };
         let mut hosts = [0, 1, 2];
         hosts.swap(chosen, 2);
         nodes.swap(chosen, 2);

@@ -1,8 +1,8 @@
 //! A meta node whose disk is full or frozen reports it, keeps serving, and resumes Raft by itself.
 
 use std::cell::Cell;
-use std::thread;
 
+use rollcall_tests::cluster::{form, leader};
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, subscribers, wait_until_settled,
 };
@@ -25,15 +25,6 @@ fn is_broken(node: &Rollcall) -> bool {
 
 fn leads(node: &Rollcall) -> bool {
     node.metric("rollcall_raft_leads") == 1
-}
-
-fn leader(nodes: &[Rollcall]) -> usize {
-    let leader = Cell::new(None);
-    eventually("a node leads", || {
-        leader.set(nodes.iter().position(leads));
-        leader.get().is_some()
-    });
-    leader.get().expect("a leader")
 }
 
 /// Writes admin values under new keys, each too large for a file's last page.
@@ -76,16 +67,6 @@ impl Writer {
     }
 }
 
-fn start_all(start: impl Fn(usize) -> Rollcall + Sync) -> Vec<Rollcall> {
-    let start = &start;
-    let nodes: Vec<_> = thread::scope(|scope| {
-        let starting = [0, 1, 2].map(|index| scope.spawn(move || start(index)));
-        starting.map(|node| node.join().expect("it starts")).into()
-    });
-    wait_until_settled(&nodes);
-    nodes
-}
-
 fn assert_reports(node: &Rollcall, cause: &str) {
     eventually("the node reports the cause and the remedy", || {
         let troubles = view(node)["troubles"].to_string();
@@ -105,7 +86,7 @@ fn assert_resumes(node: &Rollcall) {
 
 /// Kills another node, so that a change needs the vote of the one that has resumed.
 fn assert_votes_again(nodes: &mut [Rollcall], resumed: usize, writer: &Writer) {
-    nodes[(resumed + 1) % 3].kill();
+    nodes[(resumed + 1) % 3].kill_now();
     eventually("a change is committed", || writer.write(&nodes[resumed]));
 }
 
@@ -113,8 +94,9 @@ fn assert_votes_again(nodes: &mut [Rollcall], resumed: usize, writer: &Writer) {
 fn fill_and_free(distance: usize) {
     let disks = [(); 3].map(|()| SimDisk::with_bytes(32 << 20));
     let (cluster, writer) = (Cluster::new(), Writer::default());
-    let mut nodes =
-        start_all(|index| Rollcall::on(cluster.options(index), &disks[index].data_dir()));
+    let mut nodes = form(0..3, |index| {
+        Rollcall::on(cluster.options(index), &disks[index].data_dir())
+    });
     let full = (leader(&nodes) + distance) % 3;
     let other = (full + 1) % 3;
 
@@ -163,7 +145,7 @@ fn the_only_meta_node_refuses_changes_on_a_full_disk_and_resumes() {
     assert_resumes(&node);
     assert!(writer.has_last_confirmed(&node));
     eventually("a change is committed", || writer.write(&node));
-    node.kill();
+    node.kill_now();
     node.restart();
     assert!(writer.has_last_confirmed(&node));
 }
@@ -188,7 +170,7 @@ fn the_saved_admin_settings_catch_up_without_another_change() {
     disk.make_room();
 
     eventually("they are saved", || has_logged("saved the admin settings"));
-    guest.kill();
+    guest.kill_now();
     let alone = Rollcall::on(Options::cores(1), &disk.data_dir());
     assert!(writer.has_last_confirmed(&alone));
 }
@@ -198,7 +180,7 @@ fn the_saved_admin_settings_catch_up_without_another_change() {
 fn a_leader_with_a_frozen_disk_is_replaced_and_resumes() {
     let disks = [(); 3].map(|()| FaultyDisk::build());
     let (cluster, writer) = (Cluster::new(), Writer::default());
-    let mut nodes = start_all(|index| Rollcall::with(disks[index].attach(cluster.options(index))));
+    let mut nodes = cluster.start_all_with(|index, options| disks[index].attach(options));
     let frozen = leader(&nodes);
     let other = (frozen + 1) % 3;
 

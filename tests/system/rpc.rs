@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use rollcall_tests::program::{free_port, freeze, signal};
+use rollcall_tests::addresses::free_port;
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{ClientKind, Cluster, Network, Rollcall, SimClient, timing};
 
 use rollcall_tests::cluster_checks::wait_until_settled;
@@ -39,7 +40,6 @@ fn calls_never_want_for_an_address_while_nodes_are_killed_frozen_and_unplugged()
     let network = Network::of(3);
     let cluster = Cluster::on(&network);
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let (first, first_at) = provider(&nodes[0]);
     let (_second, second_at) = provider(&nodes[1]);
     let mut consumer = SimClient::connected_to(ClientKind::Rpc, &nodes[2]);
@@ -47,7 +47,7 @@ fn calls_never_want_for_an_address_while_nodes_are_killed_frozen_and_unplugged()
     consumer.lists_until_strings(ECHO, &[first_at.as_str(), &second_at]);
 
     for lost in 0..3 {
-        nodes[lost].kill();
+        nodes[lost].kill_now();
         is_served(&mut consumer);
         nodes[lost].restart();
         wait_until_settled(&nodes);

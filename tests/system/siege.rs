@@ -23,9 +23,11 @@ fn whatever_happens_to_a_node_no_list_is_shorter_or_older() {
     let seed = Random::seed();
     println!("ROLLCALL_CRASH_SEED={seed}");
     let mut random = Random::new(seed);
-    let cluster = Cluster::new().full_size().never_pushing_unwritten();
+    let cluster = Cluster::new()
+        .full_size()
+        .default_timers()
+        .never_pushing_unwritten();
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let crowd = WorkloadOptions {
         publishers: ClientKind::Java("6.5.6"),
         services: SERVICES,
@@ -65,7 +67,7 @@ fn whatever_happens_to_a_node_no_list_is_shorter_or_older() {
 fn strike(node: &mut Rollcall, kind: u64, workload: &Workload, random: &mut Random) {
     match kind {
         0 => {
-            node.kill();
+            node.kill_now();
             workload.run_for(Duration::from_millis(random.below(QUIET_MS_MAX)));
             node.restart();
         }
@@ -84,7 +86,7 @@ fn strike(node: &mut Rollcall, kind: u64, workload: &Workload, random: &mut Rand
 
 /// Kills all nodes and restarts each after a random delay.
 fn kill_all(nodes: &mut [Rollcall], random: &mut Random) {
-    nodes.iter_mut().for_each(Rollcall::kill);
+    nodes.iter_mut().for_each(Rollcall::kill_now);
     std::thread::scope(|scope| {
         for node in nodes {
             let later = Duration::from_millis(random.below(QUIET_MS_MAX));

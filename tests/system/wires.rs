@@ -47,7 +47,6 @@ impl Site {
         let network = Network::of(3);
         let cluster = Cluster::on(&network);
         let nodes = cluster.start_all();
-        wait_until_settled(&nodes);
         Self {
             nodes,
             network,

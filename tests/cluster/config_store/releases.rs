@@ -11,7 +11,8 @@ use rollcall_core::cluster::link::{
     LinkPurpose, LinkRefusalReason, LinkTopic, NodeIdentity, ProtocolRange, Roles,
 };
 use rollcall_core::model::names::NodeId;
-use rollcall_tests::program::free_port;
+use rollcall_tests::addresses::free_port;
+use rollcall_tests::cluster::restart_all;
 use rollcall_tests::{Cluster, Options, Rollcall, eventually};
 
 use super::{CONFLICT, content, set, try_set};
@@ -116,7 +117,7 @@ fn an_old_node_blocks_the_first_write_and_is_refused_after_it() {
     set(&node, "a", "x");
     let outdated = Some(HandshakeError::RefusedByPeer(LinkRefusalReason::Version));
     assert_eq!(link_as_old_node(links).err(), outdated);
-    node.kill();
+    node.kill_now();
     node.restart();
     assert_eq!(link_as_old_node(links).err(), outdated);
     assert_eq!(content(&node, "a"), "x");
@@ -126,19 +127,9 @@ fn an_old_node_blocks_the_first_write_and_is_refused_after_it() {
 fn a_voter_whose_release_is_unknown_blocks_the_first_write() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    let voters = |node: &Rollcall| {
-        let status = rollcall_tests::http::get(node.addresses.meta, "/api/cluster").json();
-        status["raft"]["voters"].as_array().map_or(0, Vec::len)
-    };
-    eventually("all nodes vote", || {
-        nodes.iter().all(|node| voters(node) == 3)
-    });
-    nodes.iter_mut().for_each(Rollcall::kill);
-    thread::scope(|scope| {
-        for node in &mut nodes[..2] {
-            scope.spawn(|| node.restart());
-        }
-    });
+
+    nodes.iter_mut().for_each(Rollcall::kill_now);
+    restart_all(&mut nodes[..2]);
 
     let missing = cluster.peer_addresses[2].to_string();
     eventually("the write is refused", || {

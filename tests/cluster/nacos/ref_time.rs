@@ -86,7 +86,7 @@ fn a_new_node_gives_each_list_its_own_real_time_also_after_restarts() {
     );
     assert!(assert_pushes_have_distinct_times(&node, "a") < now_ms() + 1_000);
     for port in [2, 3] {
-        node.kill();
+        node.kill_now();
         node.restart();
         let time = add(&node, port);
         assert!(previous < time && time < now_ms() + AHEAD_MS_MAX, "{time}");
@@ -122,7 +122,7 @@ fn a_used_data_directory_keeps_the_legacy_scale_until_an_operator_switches() {
     eventually("the unchanged list has a time", || {
         !is_legacy(time_of(&list(&node)))
     });
-    node.kill();
+    node.kill_now();
     node.restart();
     assert!(!is_legacy(add(&node, 2)) && !has_notice(&node));
     switch(&node, "legacy");
@@ -147,6 +147,6 @@ fn all_nodes_of_a_new_cluster_give_the_same_list_and_time_through_a_failover() {
                 && nodes.iter().all(|node| list(node) == first)
         });
         previous = time + 1;
-        nodes.pop().expect("a node").kill();
+        nodes.pop().expect("a node").kill_now();
     }
 }

@@ -73,7 +73,6 @@ fn wait_for_the_same_answers(nodes: &[Rollcall]) {
 fn every_node_gives_the_whole_answer_or_an_error_while_nodes_fail_and_return() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let tools: Vec<_> = nodes.iter().map(Tool::new).collect();
     let services: Vec<_> = (0..120).map(|number| format!("s{number:03}")).collect();
     let mut provider = nodes[0].client();
@@ -99,7 +98,7 @@ fn every_node_gives_the_whole_answer_or_an_error_while_nodes_fail_and_return() {
             }
         });
         let _done = SetOnDrop(&is_done);
-        nodes[2].kill();
+        nodes[2].kill_now();
         tools[0].wait_for_targets(120);
         let down = "v2/core/cluster/node/list?state=DOWN";
         wait_for_answer(&tools[0], down, |it| items(&it["data"]).len() == 1);
@@ -112,7 +111,7 @@ fn every_node_gives_the_whole_answer_or_an_error_while_nodes_fail_and_return() {
     nodes[1..]
         .iter()
         .for_each(|node| rollcall_tests::program::freeze(node.pid()));
-    nodes[1..].iter_mut().for_each(|node| node.kill());
+    nodes[1..].iter_mut().for_each(|node| node.kill_now());
     for path in [
         "prometheus",
         "v1/ns/catalog/services",

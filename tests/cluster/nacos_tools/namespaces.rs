@@ -73,7 +73,7 @@ fn a_namespace_is_created_edited_and_removed_in_every_version_and_survives_a_cra
 
     send_invalid_requests(&tool);
     assert_eq!(node.metric("rollcall_nacos_requests_refused_total"), 7);
-    node.kill();
+    node.kill_now();
     node.restart();
 
     assert_eq!(names(), json!(["public", "A2", "B2"]));

@@ -55,7 +55,7 @@ fn a_switch_has_its_effect_or_needs_none_or_is_refused_by_name() {
         "v2/ns/operator/switches?entry=pushEnabled&value=true",
     );
     assert_eq!(push_switch()["pushSwitch"], "open");
-    node.kill();
+    node.kill_now();
     node.restart();
     assert_eq!(is_beat_light(), false);
 }

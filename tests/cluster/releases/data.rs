@@ -165,7 +165,7 @@ fn assert_clusters_open_whole(kind: &str) {
             );
         }
 
-        let nodes = cluster.start_all_with_nacos();
+        let nodes = cluster.start_unsettled(|_, options| options.with_nacos());
 
         for (index, node) in nodes.iter().enumerate() {
             let status = || http::get(node.addresses.meta, "/api/cluster").json();

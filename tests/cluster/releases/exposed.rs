@@ -6,7 +6,8 @@ use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Child;
 
-use rollcall_tests::program::{Addresses, free_port, wait};
+use rollcall_tests::addresses::free_port;
+use rollcall_tests::program::{Addresses, wait};
 use rollcall_tests::{RawClient, WAIT_TIMEOUT, eventually, http};
 use serde_json::Value as Json;
 use tempfile::TempDir;

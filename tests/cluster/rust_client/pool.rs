@@ -116,7 +116,6 @@ fn every_connection_of_a_pool_uses_tls_and_the_key() {
 fn the_registrations_of_a_pool_survive_the_death_of_a_node() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let servers = nodes.iter().map(|node| node.addresses.bolt.to_string());
     let settings = Settings::servers(servers).patience(WAIT_TIMEOUT);
     let settings = settings.connections(3).balancer(Balancer::RoundRobin);

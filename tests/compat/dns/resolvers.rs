@@ -6,10 +6,10 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
 
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::dns::DnsPort;
 use rollcall_tests::dns::RecordType::{A, AAAA, SRV};
 use rollcall_tests::dns::ResponseCode::{NXDomain, NoError};
-use rollcall_tests::program::free_port;
 use rollcall_tests::{Options, RawClient, Registration, Text, eventually, http};
 use tempfile::TempDir;
 

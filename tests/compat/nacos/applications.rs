@@ -2,8 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use rollcall_tests::cluster_checks::wait_until_settled;
-use rollcall_tests::program::free_port;
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::{ClientKind, Cluster, Rollcall, SimClient, eventually, http};
 use serde_json::json;
 
@@ -187,7 +186,6 @@ fn dubbo_and_spring_work_with_one_node() {
 fn dubbo_and_spring_work_through_the_kill_of_their_node() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let mut dubbo = Dubbo::start(&nodes);
     let spring = Spring::start(&nodes);
     assert_eq!(dubbo.take_errors(), [""; 0]);
@@ -199,7 +197,7 @@ fn dubbo_and_spring_work_through_the_kill_of_their_node() {
     // The move only prepares the kill.
     dubbo.take_errors();
 
-    nodes[0].kill();
+    nodes[0].kill_now();
 
     eventually("all have registered again", || {
         publishers(&nodes[1..]) >= registered

@@ -143,7 +143,7 @@ fn config_clients_with_a_key_work_through_the_kill_of_any_node() {
 
     // Most SDKs pick a node at random, so only the kill of each node reaches them all.
     for victim in 0..nodes.len() {
-        nodes[victim].kill();
+        nodes[victim].kill_now();
 
         let value = format!("{CONTENT} without n{victim}");
         announce(&mut clients, victim, Some(&value));

@@ -3,9 +3,10 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Instant;
 
+use rollcall_tests::addresses::free_port;
+use rollcall_tests::cluster::form;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::health::wait_until_healthy;
-use rollcall_tests::program::free_port;
 use rollcall_tests::{
     ClientKind, Cluster, Options, Rollcall, SimClient, WAIT_TIMEOUT, eventually, http,
 };
@@ -52,16 +53,13 @@ fn smart_reload_spreads_java_clients_over_the_cluster() {
         let options = cluster.options(index.into()).set("nacos.http", http);
         Rollcall::with(options.set("nacos.grpc", grpc))
     };
-    let nodes = std::thread::scope(|scope| {
-        let starting = [0, 1, 2].map(|index| scope.spawn(move || start(index)));
-        starting.map(|node| node.join().expect("it starts"))
-    });
+    let nodes = form(0..3, start);
     wait_until_healthy(&nodes);
     let mut process = SimClient::start(JAVA);
     for _ in 0..9 {
         process.command("connect", json!({"servers": server_list(&nodes)}));
     }
-    let counts = || nodes.each_ref().map(|it| it.metric("rollcall_connections"));
+    let counts = || [0, 1, 2].map(|index| nodes[index].metric("rollcall_connections"));
     gather_clients(&nodes);
     eventually("all are on one node", || counts() == [9, 0, 0]);
 

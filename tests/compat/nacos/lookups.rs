@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::{ClientKind, Cluster, Rollcall, SimClient, Text, WAIT_TIMEOUT};
 use serde_json::json;
@@ -58,7 +57,6 @@ fn a_java_consumer_that_subscribes_during_a_registration_gets_the_current_list()
 fn look_up_changing_services(kind: ClientKind) {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let mut providers = Providers::connect(&nodes);
     (0..SERVICES).for_each(|_| providers.change_next());
     // Four threads ask for every fifth service at once.

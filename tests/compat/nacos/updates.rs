@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use rollcall_tests::program::free_port;
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::{ClientKind, SimClient, eventually, http};
 
 use super::{NEWEST, node};

@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::events::values;
-use rollcall_tests::program::free_port;
 use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
 use tempfile::TempDir;
 
