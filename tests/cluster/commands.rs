@@ -3,26 +3,17 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 
-use rollcall_tests::program::{binary, signal, wait};
+use rollcall_tests::program::{signal, wait};
 use rollcall_tests::tls::Certificates;
-use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, cpu, eventually, http};
+use rollcall_tests::{Cli, Cluster, Options, Rollcall, WAIT_TIMEOUT, cpu, eventually, http};
 use serde_json::Value as Json;
 
 const TOKEN: &str = "a-token-nobody-guesses";
 
 fn rollcall(line: &str) -> Command {
-    let mut command = Command::new(binary());
-    command.args(line.split(' '));
-    command
-        .env_remove("ROLLCALL_HTTP")
-        .env_remove("ROLLCALL_CONFIG");
-    command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    command
+    Cli::line(line).piped().command()
 }
 
 fn at(line: &str, node: impl ToString) -> Command {

@@ -5,11 +5,10 @@ mod import;
 mod permissions;
 
 use std::io::{Cursor, Write};
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 
 use rollcall_core::limits;
-use rollcall_tests::program::binary;
-use rollcall_tests::{Options, Rollcall, http};
+use rollcall_tests::{Cli, Options, Rollcall, http};
 use serde_json::{Value, json};
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
@@ -50,11 +49,9 @@ impl<'a> Operator<'a> {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("INPUT");
         std::fs::write(&file, input).expect("a file of ours");
-        let mut command = Command::new(binary());
-        command.args(line.split(' ')).current_dir(directory.path());
-        command.args(["--http", &self.node.addresses.meta.to_string()]);
-        command.env_remove("ROLLCALL__ADMIN__TOKEN");
-        command.envs(self.token.map(|token| ("ROLLCALL__ADMIN__TOKEN", token)));
+        let cli = Cli::line(line).at(self.node.addresses.meta);
+        let mut command = cli.token(self.token).command();
+        command.current_dir(directory.path());
         command.stdin(Stdio::from(std::fs::File::open(file).expect("it exists")));
         command.output().expect("the binary runs")
     }

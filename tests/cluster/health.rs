@@ -2,7 +2,6 @@
 //! cluster raises no alarm.
 
 use std::net::{TcpListener, TcpStream};
-use std::process::Command;
 
 use rollcall_tests::addresses::{free_port, own_ip};
 use rollcall_tests::cluster_checks::{
@@ -11,10 +10,9 @@ use rollcall_tests::cluster_checks::{
 use rollcall_tests::health::{
     assert_unready, is_ready, named_servers, status, wait_for_fault, wait_until_healthy,
 };
-use rollcall_tests::program::binary;
 use rollcall_tests::stall::StalledCore;
 use rollcall_tests::{
-    CLOSE_TIMEOUT, Cluster, Options, Registration, Rollcall, Text, cpu, eventually, http,
+    CLOSE_TIMEOUT, Cli, Cluster, Options, Registration, Rollcall, Text, cpu, eventually, http,
 };
 
 const READINESS: &str = "/nacos/v1/console/health/readiness";
@@ -141,14 +139,7 @@ fn a_healthy_cluster_raises_no_alarm() {
     assert_no_alarm(&nodes, "after slots have moved");
 
     // Without a drain, the cluster would wait for the node's replicas to return.
-    let mut drain = Command::new(binary());
-    drain.args([
-        "drain",
-        "added",
-        "--http",
-        &nodes[0].addresses.meta.to_string(),
-    ]);
-    assert!(drain.output().expect("the program runs").status.success());
+    Cli::line("drain added").at(nodes[0].addresses.meta).ok();
     assert!(nodes.remove(3).stop().success());
     wait_until_settled(&nodes);
     assert_no_alarm(&nodes, "after an orderly removal");

@@ -3,15 +3,16 @@
 
 use std::cell::RefCell;
 use std::net::{SocketAddr, TcpListener};
-use std::process::{Command, Output};
+use std::process::Output;
 
 use rollcall_tests::access::{Key, run_access_ok};
 use rollcall_tests::addresses::own_ip;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::health::wait_until_healthy;
 use rollcall_tests::heartbeats::Heartbeats;
-use rollcall_tests::program::binary;
-use rollcall_tests::{Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http};
+use rollcall_tests::{
+    Cli, Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http,
+};
 use serde_json::{Value as Json, json};
 
 fn publish(node: &Rollcall, service: &str, value: &str) -> RawClient {
@@ -49,13 +50,7 @@ fn wait_for(node: &Rollcall, query: &str, expected: &[&str]) -> Vec<Json> {
 }
 
 fn run(at: SocketAddr, line: &str, key: Option<&Key>) -> Output {
-    let mut command = Command::new(binary());
-    command
-        .args(line.split(' '))
-        .args(["--http", &at.to_string()]);
-    let token = key.map(|key| format!("{}:{}", key.name, key.secret));
-    command.envs(token.map(|token| ("ROLLCALL__ADMIN__TOKEN", token)));
-    command.output().expect("the binary runs")
+    Cli::line(line).at(at).key(key).output()
 }
 
 #[track_caller]

@@ -1,27 +1,16 @@
 //! The tools agree about health, name dead nodes, and search all nodes, groups and namespaces.
 
 use std::cell::RefCell;
-use std::process::Command;
 
 use rollcall_tests::addresses::own_ip;
 use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::health::{is_ready, status, wait_for_fault, wait_until_healthy};
-use rollcall_tests::program::binary;
-use rollcall_tests::{Cluster, Registration, Rollcall, eventually, http};
+use rollcall_tests::{Cli, Cluster, Registration, Rollcall, eventually, http};
 use serde_json::{Value as Json, json};
 
 /// Runs a command at a node. Returns its standard output, or its standard error on failure.
 fn run(node: &Rollcall, line: &str) -> Result<String, String> {
-    let mut command = Command::new(binary());
-    command.args(line.split(' '));
-    command.args(["--http", &node.addresses.session.to_string()]);
-    let output = command.output().expect("the program runs");
-    let text = |bytes| String::from_utf8(bytes).expect("text");
-    if output.status.success() {
-        Ok(text(output.stdout))
-    } else {
-        Err(text(output.stderr))
-    }
+    Cli::line(line).at(node.addresses.session).result()
 }
 
 /// Waits until a command succeeds with output that has all these parts, and returns the output.

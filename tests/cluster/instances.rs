@@ -1,28 +1,19 @@
 //! `rollcall instance` and the admin routes behind it.
 
 use std::net::SocketAddr;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use rollcall_tests::access::Key;
-use rollcall_tests::program::binary;
-use rollcall_tests::{Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http};
+use rollcall_tests::{
+    Cli, Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http,
+};
 use serde_json::{Value, json};
 
 const A: &str = "10.0.0.1:80";
 const B: &str = "10.0.0.2:80";
 
 fn run(line: &str, at: SocketAddr, key: Option<&Key>) -> Output {
-    let mut command = Command::new(binary());
-    command
-        .args(line.split(' '))
-        .args(["--http", &at.to_string()]);
-    command.envs(key.map(|key| {
-        (
-            "ROLLCALL__ADMIN__TOKEN",
-            format!("{}:{}", key.name, key.secret),
-        )
-    }));
-    command.output().expect("the binary runs")
+    Cli::line(line).at(at).key(key).output()
 }
 
 #[track_caller]

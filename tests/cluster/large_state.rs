@@ -1,16 +1,11 @@
 //! Admin settings of any allowed size reach every node, and no entry escapes the limits.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::net::SocketAddr;
 use std::thread;
-use std::time::Duration;
 
 use rollcall_core::limits;
-use rollcall_tests::program::binary;
-use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
+use rollcall_tests::relay::Direction;
+use rollcall_tests::{Cli, Cluster, Options, Relay, Rollcall, eventually, http};
 use serde_json::json;
 
 /// Logged by a node that begins or resumes the transfer of a snapshot.
@@ -59,13 +54,7 @@ fn wait_until_ready(node: &Rollcall) {
 }
 
 fn command_output(node: &Rollcall, words: &[&str]) -> Vec<u8> {
-    let address = node.addresses.meta.to_string();
-    let mut command = Command::new(binary());
-    let output = command.args(words).args(["--http", &address]).output();
-    let output = output.expect("it runs");
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{error}");
-    output.stdout
+    Cli::new(words).at(node.addresses.meta).ok().into_bytes()
 }
 
 /// Sets the list of meta nodes to the first node of the cluster.
@@ -77,23 +66,24 @@ fn with_one_meta_node(cluster: &Cluster, options: Options) -> Options {
 /// 40 kB/s.
 struct SlowLinks {
     addresses: Vec<String>,
-    is_slow: Arc<AtomicBool>,
+    relays: Vec<Relay>,
 }
 
 impl SlowLinks {
     fn to(ports: &[SocketAddr]) -> Self {
-        let is_slow = Arc::<AtomicBool>::default();
-        let addresses = ports
-            .iter()
-            .map(|&to| start_relay(to, Arc::clone(&is_slow)));
+        let relays: Vec<_> = ports.iter().copied().map(Relay::to).collect();
         Self {
-            addresses: addresses.collect(),
-            is_slow,
+            addresses: relays.iter().map(|it| it.address.to_string()).collect(),
+            relays,
         }
     }
 
     fn set_slow(&self, is_slow: bool) {
-        self.is_slow.store(is_slow, Ordering::SeqCst);
+        for relay in &self.relays {
+            for direction in [Direction::ToServer, Direction::ToClient] {
+                relay.set_rate(direction, is_slow.then_some(40_000));
+            }
+        }
     }
 
     fn meta_options(&self, cluster: &Cluster, index: usize) -> Options {
@@ -112,37 +102,6 @@ impl SlowLinks {
         eventually("the transfer begins", || !node.logged(RECEIVING).is_empty());
         node
     }
-}
-
-fn start_relay(to: SocketAddr, is_slow: Arc<AtomicBool>) -> String {
-    let listener = TcpListener::bind((to.ip(), 0)).expect("a free port");
-    let address = listener.local_addr().expect("a bound socket");
-    thread::spawn(move || {
-        for client in listener.incoming().map_while(Result::ok) {
-            if let Ok(server) = TcpStream::connect(to) {
-                forward(&client, &server, Arc::clone(&is_slow));
-                forward(&server, &client, Arc::clone(&is_slow));
-            }
-        }
-    });
-    address.to_string()
-}
-
-fn forward(from: &TcpStream, to: &TcpStream, is_slow: Arc<AtomicBool>) {
-    let [mut from, mut to] = [from, to].map(|it| it.try_clone().expect("a descriptor"));
-    let _ = to.set_nodelay(true);
-    thread::spawn(move || {
-        let mut chunk = [0; 8 << 10];
-        while let Ok(length @ 1..) = from.read(&mut chunk) {
-            if is_slow.load(Ordering::SeqCst) {
-                thread::sleep(Duration::from_micros(25 * length as u64));
-            }
-            if to.write_all(&chunk[..length]).is_err() {
-                break;
-            }
-        }
-        let _ = to.shutdown(Shutdown::Both);
-    });
 }
 
 #[test]

@@ -2,15 +2,14 @@
 //! own address in 127.0.0.0/8.
 
 use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use rollcall_tests::addresses::{free_port, own_ip};
+use rollcall_tests::addresses::own_ip;
 use rollcall_tests::cluster::form;
 use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::program::{freeze, signal};
-use rollcall_tests::{Certificates, Cluster, Rollcall, eventually, http, timing};
+use rollcall_tests::{Certificates, Cluster, Relay, Rollcall, eventually, http, timing};
 use serde_json::Value as Json;
 
 fn told(node: &Rollcall) -> Json {
@@ -281,81 +280,10 @@ fn a_cluster_changes_to_certificates_node_by_node_and_takes_nobody_without_one_t
 
 const EXITED: &str = "peer has exited: its links are closed and its port refuses connections";
 
-/// A TCP proxy whose destination can change, as that of a host name can.
-struct Proxy {
-    address: SocketAddr,
-    state: Arc<Mutex<ProxyState>>,
-}
-
-struct ProxyState {
-    /// `None` stops the proxy.
-    destination: Option<SocketAddr>,
-    sockets: Vec<TcpStream>,
-}
-
-impl Proxy {
-    fn to(destination: SocketAddr) -> Self {
-        let address = free_port(own_ip(6));
-        let listener = TcpListener::bind(address).expect("a free port");
-        let state = Arc::new(Mutex::new(ProxyState {
-            destination: Some(destination),
-            sockets: Vec::new(),
-        }));
-        let shared = Arc::clone(&state);
-        std::thread::spawn(move || {
-            for near in listener.incoming().flatten() {
-                let mut state = shared.lock().expect("no holder panics");
-                let Some(destination) = state.destination else {
-                    return;
-                };
-                if let Ok(far) = TcpStream::connect(destination) {
-                    forward(&near, &far);
-                    forward(&far, &near);
-                    state.sockets.extend([near, far]);
-                }
-            }
-        });
-        Self { address, state }
-    }
-
-    /// Sets the destination of further connections.
-    fn lead_to(&self, destination: Option<SocketAddr>) {
-        self.state.lock().expect("no holder panics").destination = destination;
-    }
-
-    fn close_connections(&self) {
-        let mut state = self.state.lock().expect("no holder panics");
-        for socket in state.sockets.drain(..) {
-            let _ = socket.shutdown(Shutdown::Both);
-        }
-    }
-}
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        self.lead_to(None);
-        // Wakes the accepting thread, which closes the port.
-        let _ = TcpStream::connect(self.address);
-        self.close_connections();
-    }
-}
-
-fn forward(from: &TcpStream, to: &TcpStream) {
-    let [mut from, mut to] = [from, to].map(|it| it.try_clone().expect("a descriptor is left"));
-    let _ = to.set_nodelay(true);
-    std::thread::spawn(move || {
-        let mut chunk = [0; 16 << 10];
-        while let Ok(length @ 1..) = from.read(&mut chunk)
-            && to.write_all(&chunk[..length]).is_ok()
-        {}
-        let _ = to.shutdown(Shutdown::Both);
-    });
-}
-
 /// Starts three nodes, of which `n0` advertises the address of a proxy.
-fn first_behind_proxy(cluster: &mut Cluster) -> (Vec<Rollcall>, Proxy) {
+fn first_behind_proxy(cluster: &mut Cluster) -> (Vec<Rollcall>, Relay) {
     let listen = cluster.peer_addresses[0];
-    let proxy = Proxy::to(listen);
+    let proxy = Relay::on(own_ip(6).into(), listen);
     cluster.peer_addresses[0] = proxy.address;
     let first = cluster.options(0).set("cluster.listen", listen);
     let first = first.set("cluster.advertise", proxy.address);
@@ -380,7 +308,7 @@ fn an_address_that_led_to_the_dialer_or_to_another_node_is_dialed_again() {
     let right = cluster.peer_addresses[0];
     let (nodes, proxy) = first_behind_proxy(&mut cluster);
 
-    proxy.lead_to(Some(cluster.peer_addresses[1]));
+    proxy.lead_to(cluster.peer_addresses[1]);
     proxy.close_connections();
     eventually("n1 reaches itself", || {
         refused(&nodes[1], "peer", "myself") >= 3
@@ -388,7 +316,7 @@ fn an_address_that_led_to_the_dialer_or_to_another_node_is_dialed_again() {
     eventually("n2 reaches n1 in place of n0", || {
         dialed(&nodes[2], "n1") == 5
     });
-    proxy.lead_to(Some(right));
+    proxy.lead_to(right);
 
     for node in &nodes[1..] {
         eventually("the presence, Raft and data links lead to n0", || {
@@ -420,7 +348,7 @@ fn a_live_node_whose_proxy_stops_is_not_taken_for_dead() {
     let mut cluster = Cluster::new();
     let (mut nodes, proxy) = first_behind_proxy(&mut cluster);
 
-    drop(proxy);
+    proxy.stop();
     eventually("the links through the proxy are down", || {
         dialed(&nodes[1], "n0") == 0
     });

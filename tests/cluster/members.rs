@@ -2,15 +2,15 @@
 //! and a standalone node brings its own into a cluster.
 
 use std::collections::BTreeSet;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::{Duration, Instant};
 
 use rollcall_tests::cluster::{leader, restart_all};
 use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::preload::FaultyDisk;
-use rollcall_tests::program::{binary, freeze, signal};
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{
-    CLOSE_TIMEOUT, Cluster, Options, Registration, Rollcall, Text, eventually, http, timing,
+    CLOSE_TIMEOUT, Cli, Cluster, Options, Registration, Rollcall, Text, eventually, http, timing,
 };
 use serde_json::Value as Json;
 
@@ -55,9 +55,10 @@ fn all_in_step(nodes: &[Rollcall]) {
 }
 
 fn status(node: &Rollcall, more: &[&str]) -> Output {
-    let mut command = Command::new(binary());
-    command.args(["status", "--http", &node.addresses.data.to_string()]);
-    command.args(more).output().expect("it runs")
+    Cli::line("status")
+        .at(node.addresses.data)
+        .args(more)
+        .output()
 }
 
 /// Waits until `rollcall status` succeeds. Right after a start, a busy node that reports its client

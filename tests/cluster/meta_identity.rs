@@ -8,8 +8,7 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_tests::addresses::{free_port, own_ip};
 use rollcall_tests::cluster_checks::wait_until_settled;
-use rollcall_tests::program::binary;
-use rollcall_tests::{Cluster, Rollcall, cpu, eventually, http};
+use rollcall_tests::{Cli, Cluster, Rollcall, cpu, eventually, http};
 use serde_json::Value as Json;
 
 const NO_LEADER: &str = "cannot join the Raft group, which has no leader";
@@ -20,10 +19,7 @@ fn view(node: &Rollcall) -> Json {
 
 /// Runs an admin command, and returns whether it succeeded.
 fn succeeds(node: &Rollcall, arguments: &[&str]) -> bool {
-    let mut command = std::process::Command::new(binary());
-    let address = node.addresses.meta.to_string();
-    command.args(arguments).args(["--http", &address]);
-    command.output().expect("it runs").status.success()
+    Cli::new(arguments).at(node.addresses.meta).result().is_ok()
 }
 
 /// Gives a node another address in the options of later starts, and returns its old one.

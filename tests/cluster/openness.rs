@@ -1,10 +1,7 @@
 //! A change that leaves the registry more open says so: in the command, the API, the log and the console.
 
-use std::process::Command;
-
 use rollcall_tests::access::run_access;
-use rollcall_tests::program::binary;
-use rollcall_tests::{Rollcall, eventually, http};
+use rollcall_tests::{Cli, Rollcall, eventually, http};
 use serde_json::json;
 
 /// The standard error of a `rollcall access` command that succeeds.
@@ -92,12 +89,8 @@ fn a_restore_warns_about_what_it_brings_back_and_only_about_that() {
     .expect("a file of ours");
     warnings(&node, "remove-key orders");
     let restore = |node: &Rollcall| {
-        let mut command = Command::new(binary());
-        command.arg("restore").arg(backup.path());
-        let output = command
-            .args(["--http", &node.addresses.meta.to_string()])
-            .output();
-        let output = output.expect("the binary runs");
+        let restore = Cli::line("restore").arg(backup.path());
+        let output = restore.at(node.addresses.meta).output();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stderr).expect("text")
     };

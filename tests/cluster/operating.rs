@@ -2,12 +2,11 @@
 //! affected.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 use std::time::Instant;
 
-use rollcall_tests::program::{Addresses, binary, wait};
+use rollcall_tests::program::{Addresses, wait};
 use rollcall_tests::raw::RawClient;
-use rollcall_tests::{Certificates, Cluster, Rollcall, WAIT_TIMEOUT, eventually, http};
+use rollcall_tests::{Certificates, Cli, Cluster, Rollcall, WAIT_TIMEOUT, eventually, http};
 
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
@@ -18,15 +17,10 @@ use rollcall_tests::cluster_checks::{
 fn tell(node: &Rollcall, words: &str) -> Result<String, String> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
-        let mut command = Command::new(binary());
-        let command = command.args(words.split(' '));
-        let told = command.args(["--http", &node.addresses.data.to_string()]);
-        let told = told.output().expect("it runs");
-        let text = |bytes| String::from_utf8(bytes).expect("text");
-        if told.status.success() {
-            return Ok(text(told.stdout));
-        }
-        let why = text(told.stderr);
+        let why = match Cli::line(words).at(node.addresses.data).result() {
+            Ok(output) => return Ok(output),
+            Err(why) => why,
+        };
         let is_election = why.contains("no Raft leader") || why.contains("Raft leader was lost");
         if !is_election || Instant::now() > deadline {
             return Err(why);

@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 
 use rollcall_tests::addresses::own_ip;
 use rollcall_tests::events::SseStream;
-use rollcall_tests::program::{binary, signal};
-use rollcall_tests::{Cluster, Options, Registration, Rollcall, cpu, eventually, http};
+use rollcall_tests::program::signal;
+use rollcall_tests::{Cli, Cluster, Options, Registration, Rollcall, cpu, eventually, http};
 
 const SHOP: &str = "/v1/services/shop";
 
@@ -51,10 +51,7 @@ fn who_says_no_more_that_it_lives_is_gone_when_its_time_is_over(cores: usize) {
 on_one_and_two_cores!(who_says_no_more_that_it_lives_is_gone_when_its_time_is_over);
 
 fn rollcall(node: &Rollcall, words: &[&str]) -> Command {
-    let mut command = Command::new(binary());
-    command.args(words);
-    command.args(["--http", &node.nacos().to_string()]);
-    command
+    Cli::new(words).at(node.nacos()).command()
 }
 
 #[test]
@@ -75,14 +72,7 @@ fn a_shell_provides_a_service_for_as_long_as_its_command_runs_and_sees_who_does(
     let names = rollcall(&node, &["list"]).output().expect("it runs");
     assert_eq!(String::from_utf8_lossy(&names.stdout), "shop\n");
 
-    let tables = |words: &[&str]| {
-        let mut command = Command::new(binary());
-        command.args(words);
-        command.args(["--http", &node.addresses.session.to_string()]);
-        let told = command.output().expect("it runs");
-        assert!(told.status.success(), "{told:?}");
-        String::from_utf8(told.stdout).expect("text")
-    };
+    let tables = |words: &[&str]| Cli::new(words).at(node.addresses.session).ok();
     let who_does = tables(&["show", "shop"]);
     assert!(
         who_does.contains("publisher") && who_does.contains("10.0.0.1:80"),
@@ -144,8 +134,7 @@ fn a_demonstration_shows_who_comes_and_ends_when_it_is_told_to() {
     cpu::claim();
     // The demo uses the default ports.
     let at = own_ip(1).to_string();
-    let mut demo = Command::new(binary());
-    demo.args(["demo", "--nodes", "3", "--bind", &at]);
+    let mut demo = Cli::line("demo --nodes 3 --bind").arg(&at).command();
     let mut demo = demo.stdout(Stdio::piped()).spawn().expect("it runs");
     let said = BufReader::new(demo.stdout.take().expect("piped"));
     let mut said = said.lines().map(|line| line.expect("text"));

@@ -2,13 +2,13 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use rollcall_tests::program::{binary, signal};
-use rollcall_tests::{Options, Rollcall};
+use rollcall_tests::program::signal;
+use rollcall_tests::{Cli, Options, Rollcall};
 use serde_json::json;
 
 const TOKEN: &str = "a-token-nobody-guesses";
@@ -160,18 +160,7 @@ fn ok(body: &str) -> Vec<u8> {
 
 fn command(line: &str, at: SocketAddr) -> Command {
     let line = line.replace("SELF", &at.to_string());
-    let mut command = Command::new(binary());
-    command
-        .args(line.split(' '))
-        .args(["--http", &at.to_string()]);
-    command
-        .env_remove(TOKEN_VARIABLE)
-        .env_remove("ROLLCALL_CONFIG");
-    command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
-    command
+    Cli::line(&line).at(at).piped().command()
 }
 
 fn run(line: &str, at: SocketAddr, token: Option<&str>) -> Output {
@@ -221,8 +210,7 @@ fn assert_all_refused(cases: Vec<(Vec<u8>, &str)>) {
 #[test]
 fn the_tables_name_every_command() {
     let subcommands = |words: &[&str]| -> Vec<String> {
-        let help = Command::new(binary()).args(words).arg("--help").output();
-        let help = String::from_utf8(help.expect("the binary runs").stdout).expect("text");
+        let help = Cli::new(words).arg("--help").ok();
         let rows = help.lines().skip_while(|line| *line != "Commands:").skip(1);
         let names = rows.map_while(|row| row.split_whitespace().next());
         let names = names.filter(|name| !LOCAL_COMMANDS.contains(name));

@@ -7,8 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use rollcall_tests::program::binary;
-use rollcall_tests::{Options, Rollcall, http};
+use rollcall_tests::{Cli, Options, Rollcall, http};
 
 mod data;
 mod exposed;
@@ -52,9 +51,7 @@ fn stdout(command: &mut Command) -> String {
 }
 
 fn rollcall<'a>(words: impl IntoIterator<Item = &'a str>) -> Command {
-    let mut command = Command::new(binary());
-    command.args(words);
-    command
+    Cli::new(words).command()
 }
 
 /// The name and labels of a series such as `name{a="b",c=*}`.

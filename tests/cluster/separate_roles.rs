@@ -1,12 +1,10 @@
 //! The operator's view of a cluster whose session, data and meta roles are separate processes.
 
 use std::net::SocketAddr;
-use std::process::Command;
 
 use rollcall_tests::addresses::own_ip;
 use rollcall_tests::health::{status, wait_for_fault};
-use rollcall_tests::program::binary;
-use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
+use rollcall_tests::{Cli, Cluster, Options, Rollcall, eventually, http};
 use serde_json::{Value as Json, json};
 
 const HERE: &str = "DefaultDataCenter";
@@ -180,10 +178,8 @@ fn assert_impossible_changes_change_nothing(node: &Rollcall, meta: &Rollcall, da
         &remove_peers(node, &json!({ ip(4): "west" })),
         "data center",
     );
-    let mut command = Command::new(binary());
-    command.args(["meta", "replace", "n2", "data-0", "--http"]);
-    let output = command.arg(node.addresses.meta.to_string()).output();
-    assert_eq!(output.expect("the program runs").status.code(), Some(1));
+    let command = Cli::line("meta replace n2 data-0").at(node.addresses.meta);
+    assert_eq!(command.output().status.code(), Some(1));
     assert_eq!(peers(node), json!([ip(2), ip(3), ip(4)]));
     assert_eq!(raft_members(meta), 3);
 }

@@ -1,54 +1,11 @@
 //! A session node behind a network with little bandwidth.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::time::Duration;
-
 use rollcall_tests::addresses::{free_port, own_ip};
 use rollcall_tests::cluster_checks::wait_until_settled;
-use rollcall_tests::{Cluster, Rollcall, eventually, http};
+use rollcall_tests::relay::Direction;
+use rollcall_tests::{Cluster, Relay, Rollcall, eventually, http};
 
 const TEXT_BYTES: u64 = 50_000;
-
-/// A proxy that limits the bytes per second toward its destination, on each connection.
-struct SlowProxy {
-    address: SocketAddr,
-    rate: Arc<AtomicU32>,
-}
-
-impl SlowProxy {
-    fn to(destination: SocketAddr) -> Self {
-        let listener = TcpListener::bind((destination.ip(), 0)).expect("a free port");
-        let address = listener.local_addr().expect("a bound socket");
-        let [rate, unlimited] = [(); 2].map(|()| Arc::new(AtomicU32::new(u32::MAX)));
-        let limited = Arc::clone(&rate);
-        std::thread::spawn(move || {
-            for near in listener.incoming().flatten() {
-                if let Ok(far) = TcpStream::connect(destination) {
-                    forward(&near, &far, Arc::clone(&limited));
-                    forward(&far, &near, Arc::clone(&unlimited));
-                }
-            }
-        });
-        Self { address, rate }
-    }
-}
-
-fn forward(from: &TcpStream, to: &TcpStream, rate: Arc<AtomicU32>) {
-    let [mut from, mut to] = [from, to].map(|it| it.try_clone().expect("a descriptor is left"));
-    let _ = to.set_nodelay(true);
-    std::thread::spawn(move || {
-        let mut chunk = [0; 16 << 10];
-        while let Ok(length @ 1..) = from.read(&mut chunk)
-            && to.write_all(&chunk[..length]).is_ok()
-        {
-            std::thread::sleep(Duration::from_secs(length as u64) / rate.load(Relaxed));
-        }
-        let _ = to.shutdown(Shutdown::Both);
-    });
-}
 
 /// A string that no encoding between nodes can shorten.
 fn random_text(seed: u64) -> String {
@@ -74,7 +31,7 @@ fn a_slow_link_carries_each_list_once_and_only_its_newest_version() {
     let mut cluster = Cluster::new();
     cluster.peer_addresses.truncate(1);
     let listen = free_port(own_ip(5));
-    let proxy = SlowProxy::to(listen);
+    let proxy = Relay::to(listen);
     let options = cluster.non_meta_options("far").set("node.roles", "session");
     let options = options
         .set("cluster.listen", listen)
@@ -89,7 +46,7 @@ fn a_slow_link_carries_each_list_once_and_only_its_newest_version() {
         publisher.publish_all(service, "p", 1, &random_text(seed));
     }
 
-    proxy.rate.store(1_000_000, Relaxed);
+    proxy.set_rate(Direction::ToServer, Some(1_000_000));
     let before = received();
     subscriber.subscribe_all(&services);
     services.iter().for_each(|_| drop(subscriber.list()));
@@ -99,7 +56,7 @@ fn a_slow_link_carries_each_list_once_and_only_its_newest_version() {
     let (bytes, needed) = (received() - before, 40 * TEXT_BYTES);
     assert!(bytes <= needed * 12 / 10, "{bytes} bytes for {needed}");
 
-    proxy.rate.store(100_000, Relaxed);
+    proxy.set_rate(Direction::ToServer, Some(100_000));
     let (before, mut version) = (received(), 3_i64);
     while version < 200 || !has_backlog(owner) {
         assert!(version < 2_000, "no backlog is reported");
@@ -108,7 +65,7 @@ fn a_slow_link_carries_each_list_once_and_only_its_newest_version() {
         version += 1;
     }
     publisher.publish_all(&services[..1], "p", version, "last");
-    proxy.rate.store(u32::MAX, Relaxed);
+    proxy.set_rate(Direction::ToServer, None);
     subscriber.lists_until(&services[..1], &["last"]);
     let (bytes, changed) = (received() - before, version.cast_unsigned() * TEXT_BYTES);
     assert!(

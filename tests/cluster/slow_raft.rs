@@ -1,60 +1,13 @@
 //! With the default configuration, Raft elects a leader and commits over slow links and on slow disks.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rollcall_tests::cluster::leader;
 use rollcall_tests::preload::FaultyDisk;
-use rollcall_tests::{Cluster, Rollcall, cpu, eventually, http};
+use rollcall_tests::{Cluster, Relay, Rollcall, cpu, eventually, http};
 
 /// Half of a round trip of 300 ms.
 const LINK_DELAY: Duration = Duration::from_millis(150);
-
-/// Starts a relay to a peer port and returns its address. It delays all bytes while `is_slow` is set.
-fn start_relay(to: SocketAddr, is_slow: &Arc<AtomicBool>) -> String {
-    let listener = TcpListener::bind((to.ip(), 0)).expect("a free port");
-    let (address, is_slow) = (
-        listener.local_addr().expect("a bound socket"),
-        Arc::clone(is_slow),
-    );
-    thread::spawn(move || {
-        for client in listener.incoming().map_while(Result::ok) {
-            if let Ok(server) = TcpStream::connect(to) {
-                forward(&client, &server, Arc::clone(&is_slow));
-                forward(&server, &client, Arc::clone(&is_slow));
-            }
-        }
-    });
-    address.to_string()
-}
-
-fn forward(from: &TcpStream, to: &TcpStream, is_slow: Arc<AtomicBool>) {
-    let [mut from, mut to] = [from, to].map(|it| it.try_clone().expect("a descriptor"));
-    let _ = to.set_nodelay(true);
-    let (sender, receiver) = mpsc::sync_channel(1_024);
-    thread::spawn(move || {
-        let mut chunk = vec![0; 64 << 10];
-        while let Ok(length @ 1..) = from.read(&mut chunk) {
-            let due = Instant::now() + LINK_DELAY * u32::from(is_slow.load(Ordering::SeqCst));
-            if sender.send((due, chunk[..length].to_vec())).is_err() {
-                break;
-            }
-        }
-    });
-    thread::spawn(move || {
-        for (due, bytes) in receiver {
-            thread::sleep(due.saturating_duration_since(Instant::now()));
-            if to.write_all(&bytes).is_err() {
-                break;
-            }
-        }
-        let _ = to.shutdown(Shutdown::Both);
-    });
-}
 
 /// Kills the leader. The others must elect a new one and commit an operator's change.
 fn fail_over_and_commit(mut nodes: Vec<Rollcall>, slow_down: impl FnOnce()) {
@@ -75,15 +28,17 @@ fn fail_over_and_commit(mut nodes: Vec<Rollcall>, slow_down: impl FnOnce()) {
 
 #[test]
 fn a_leader_is_elected_and_commits_with_a_round_trip_of_300_ms() {
-    let (cluster, is_slow) = (Cluster::new(), Arc::<AtomicBool>::default());
-    let peers = cluster.peer_addresses.iter();
-    let relays: Vec<_> = peers.map(|to| start_relay(*to, &is_slow)).collect();
+    let cluster = Cluster::new();
+    let relays = [0, 1, 2].map(|index| Relay::to(cluster.peer_addresses[index]));
+    let addresses = relays.each_ref().map(|relay| relay.address.to_string());
     let nodes = cluster.start_all_with(|index, options| {
-        let options = options.set("cluster.meta", relays.join(","));
-        options.set("cluster.advertise", &relays[index])
+        let options = options.set("cluster.meta", addresses.join(","));
+        options.set("cluster.advertise", &addresses[index])
     });
 
-    fail_over_and_commit(nodes, || is_slow.store(true, Ordering::SeqCst));
+    fail_over_and_commit(nodes, || {
+        relays.iter().for_each(|relay| relay.set_delay(LINK_DELAY));
+    });
 }
 
 #[test]

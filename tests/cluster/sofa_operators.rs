@@ -2,10 +2,10 @@
 //! cluster. The first node has the default format, and the second that of 6.x.
 
 use std::net::{IpAddr, SocketAddr};
-use std::process::Command;
 
-use rollcall_tests::program::binary;
-use rollcall_tests::{CLOSE_TIMEOUT, Cluster, RawClient, Registration, Rollcall, eventually, http};
+use rollcall_tests::{
+    CLOSE_TIMEOUT, Cli, Cluster, RawClient, Registration, Rollcall, eventually, http,
+};
 use serde_json::{Value as Json, json};
 
 const PERSISTENCE: &str = "/api/clientManager/persistence";
@@ -235,14 +235,9 @@ fn assert_formats(nodes: &[Rollcall; 2]) {
             && !datum.contains("containsUnPub")
             && !datum.contains("\"host\"")
     });
-    let mut show = Command::new(binary());
-    show.args([
-        "show",
-        "shown",
-        "--http",
-        &nodes[1].addresses.session.to_string(),
-    ]);
-    let shown = show.output().expect("the program runs");
+    let shown = Cli::line("show shown")
+        .at(nodes[1].addresses.session)
+        .output();
     assert!(
         String::from_utf8_lossy(&shown.stdout).contains("127.0.0.8:"),
         "{shown:?}"
@@ -321,10 +316,10 @@ fn the_export_has_the_watched_and_named_values_or_fails_without_output() {
             .configure(),
     );
     let export = |server: SocketAddr| {
-        let mut command = Command::new(binary());
-        command.args(["export-sofaregistry", &server.to_string()]);
-        let output = command.args(["--id", "named", "--id", "absent"]).output();
-        output.expect("the program runs")
+        Cli::line(&format!(
+            "export-sofaregistry {server} --id named --id absent"
+        ))
+        .output()
     };
 
     let (exported, wrong_port) = (export(node.addresses.session), export(node.addresses.meta));

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rollcall_tests::program::{Addresses, Options, binary, signal};
-use rollcall_tests::{Rollcall, eventually, seccomp, timing};
+use rollcall_tests::{Cli, Rollcall, eventually, seccomp, timing};
 
 const USAGE: i32 = 64;
 const UNAVAILABLE: i32 = 69;
@@ -152,7 +152,7 @@ fn an_unknown_key_is_exit_code_64_and_the_nearest_name() {
     let file = data_dir.path().join("rollcall.toml");
     std::fs::write(&file, "[session]\nidle_close_sm = 1000\n").expect("a temporary folder");
 
-    let (code, said) = outcome(Command::new(binary()).arg("--config").arg(&file));
+    let (code, said) = outcome(Cli::line("--config").command().arg(&file));
 
     assert_eq!(code, Some(USAGE), "{said}");
     assert!(one_line(&said).contains("idle_close_ms"), "{said}");
@@ -160,14 +160,14 @@ fn an_unknown_key_is_exit_code_64_and_the_nearest_name() {
 
 #[test]
 fn an_unknown_flag_is_exit_code_64() {
-    let (code, said) = outcome(Command::new(binary()).arg("--no-such-flag"));
+    let (code, said) = outcome(&mut Cli::line("--no-such-flag").command());
 
     assert_eq!(code, Some(USAGE), "{said}");
 }
 
 #[test]
 fn no_cores_are_exit_code_64() {
-    let (code, said) = outcome(Command::new(binary()).args(["--cores", "0"]));
+    let (code, said) = outcome(&mut Cli::line("--cores 0").command());
 
     assert_eq!(code, Some(USAGE), "{said}");
     one_line(&said);

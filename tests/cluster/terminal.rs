@@ -5,10 +5,10 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rollcall_tests::program::{Addresses, binary, signal};
+use rollcall_tests::program::{Addresses, signal};
 use rollcall_tests::text::Text;
 use rollcall_tests::{
-    Cluster, Options, RawClient, Registration, Rollcall, eventually, http, timing,
+    Cli, Cluster, Options, RawClient, Registration, Rollcall, eventually, http, timing,
 };
 use serde_json::json;
 
@@ -22,11 +22,7 @@ fn publish(client: &mut RawClient, service: &str, version: i64, value: &str) {
 
 /// Runs `rollcall top`. Returns its output and the cells of each row of the service table.
 fn top(at: SocketAddr) -> (String, Vec<Vec<String>>) {
-    let mut command = Command::new(binary());
-    command.args(["top", "--once", "--http", &at.to_string()]);
-    let told = command.output().expect("it runs");
-    assert!(told.status.success(), "{told:?}");
-    let text = String::from_utf8(told.stdout).expect("text");
+    let text = Cli::line("top --once").at(at).ok();
     let rows = text
         .lines()
         .skip_while(|line| !line.starts_with("Service "));
@@ -100,11 +96,9 @@ fn a_silent_node_does_not_make_the_shell_wait() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let at = silent.local_addr().expect("it is bound");
     let completed = |line: &str, word: &str| {
-        let mut command = Command::new(binary());
-        command
-            .args(["--", line, word])
-            .env("ROLLCALL_COMPLETE", "bash");
-        let told = command.output().expect("it runs");
+        let told = Cli::new(["--", line, word])
+            .env("ROLLCALL_COMPLETE", "bash")
+            .output();
         assert!(told.status.success() && told.stderr.is_empty(), "{told:?}");
         String::from_utf8(told.stdout).expect("text")
     };
@@ -137,11 +131,7 @@ fn assert_plain(text: &str) {
 }
 
 fn rollcall(node: &Rollcall, words: &[&str]) -> Command {
-    let mut command = Command::new(binary());
-    command
-        .args(words)
-        .args(["--http", &node.addresses.session.to_string()]);
-    command
+    Cli::new(words).at(node.addresses.session).command()
 }
 
 /// A node on which one client has registered hostile names and values, and a very long value.
@@ -234,14 +224,14 @@ fn both_log_formats_escape_control_characters() {
     for format in ["human", "json"] {
         let (addresses, folder) = (Addresses::free(), tempfile::tempdir().expect("a folder"));
         let usual = Options::cores(1).command(&addresses, folder.path());
-        let mut command = Command::new(binary());
-        command.args(usual.get_args().map(|word| {
+        let words = usual.get_args().map(|word| {
             if word == "json" {
                 format.as_ref()
             } else {
                 word
             }
-        }));
+        });
+        let mut command = Cli::new(words).command();
         command.envs(
             usual
                 .get_envs()
@@ -253,12 +243,8 @@ fn both_log_formats_escape_control_characters() {
         let is_ready =
             log.any(|line| line.contains("INFO ready") || line.contains(r#""message":"ready""#));
 
-        let mut add_key = Command::new(binary());
-        add_key.args(["access", "add-key", "anonymous", "--publish", HOSTILE]);
-        let added = add_key
-            .args(["--http", &addresses.meta.to_string()])
-            .output();
-        let is_added = added.is_ok_and(|output| output.status.success());
+        let add_key = Cli::line("access add-key anonymous --publish").arg(HOSTILE);
+        let is_added = add_key.at(addresses.meta).result().is_ok();
         // The node writes its whole log before it exits.
         signal(node.id(), "TERM");
         let lines: Vec<_> = log.collect();

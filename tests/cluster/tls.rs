@@ -2,10 +2,9 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
 
-use rollcall_tests::program::{binary, signal};
-use rollcall_tests::{Certificates, Options, Rollcall, cpu, eventually};
+use rollcall_tests::program::signal;
+use rollcall_tests::{Certificates, Cli, Options, Rollcall, cpu, eventually};
 
 #[test]
 fn operators_are_known_by_their_certificates_until_those_are_revoked() {
@@ -106,10 +105,8 @@ fn revoking_a_name_revokes_all_its_earlier_certificates_and_no_later_one() {
 fn an_unknown_name_is_revoked_only_on_request_and_a_node_at_its_own_authority() {
     let certificates = Certificates::new();
     let revoke = |words: &[&str]| {
-        let mut command = Command::new(binary());
-        command.args(["tls", "revoke"]).args(words);
-        let output = command.arg("--folder").arg(certificates.file("")).output();
-        output.expect("the binary runs").status.code()
+        let command = Cli::line("tls revoke").args(words).arg("--folder");
+        command.arg(certificates.file("")).output().status.code()
     };
     let has_list = || {
         let authority = std::fs::read_to_string(certificates.file("nodes-ca.pem"));

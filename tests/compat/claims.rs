@@ -13,9 +13,9 @@ fn all_listed(node: &Rollcall, services: &[String]) {
 fn published_clients_that_are_cut_while_the_node_stands_still_are_all_listed_again(cores: usize) {
     for kind in [ClientKind::Java("6.5.6"), ClientKind::Node] {
         let node = Rollcall::start(cores);
-        let relay = Relay::to(node.addresses);
+        let relay = Relay::to(node.addresses.bolt);
         let mut client = SimClient::start(kind);
-        client.connect(relay.endpoint, "DEFAULT_ZONE", None);
+        client.connect(relay.serve_discovery(), "DEFAULT_ZONE", None);
         let services: Vec<String> = (0..36).map(|number| format!("still {number}")).collect();
         for service in &services {
             client.publish(service, service.as_str(), &["value".into()]);

@@ -29,17 +29,17 @@ fn a_published_client_that_is_cut_comes_back_and_nobody_notices(cores: usize) {
         ClientKind::Node,
     ] {
         let service = format!("cut {kind:?}");
-        let relay = Relay::to(node.addresses);
-        relay.land_on(0);
+        let relay = Relay::to(node.addresses.bolt);
+        relay.land_on(node.addresses, 0);
         let mut client = SimClient::start(kind);
-        client.connect(relay.endpoint, "DEFAULT_ZONE", None);
+        client.connect(relay.serve_discovery(), "DEFAULT_ZONE", None);
         let mut observer = observer_of(&node, &service);
         client.publish("service", service.as_str(), &["mine".into()]);
         observer.list_of(&["mine"]);
         client.subscribe("list", service.as_str(), "global");
         client.lists_until_strings("list", &["mine"]);
 
-        relay.land_on(other_core(0, cores));
+        relay.land_on(node.addresses, other_core(0, cores));
         relay.cut_clients();
         // The client has reconnected once it receives a change made after the cut.
         let mut other = node.client();

@@ -9,8 +9,9 @@ use std::time::Instant;
 
 use rollcall_core::limits::DNS_WAIT_TIMEOUT;
 use rollcall_tests::addresses::free_port;
-use rollcall_tests::program::binary;
-use rollcall_tests::{Options, RawClient, Registration, Rollcall, Text, WAIT_TIMEOUT, eventually};
+use rollcall_tests::{
+    Cli, Options, RawClient, Registration, Rollcall, Text, WAIT_TIMEOUT, eventually,
+};
 
 const ECHO: &str = "com.example.Echo";
 
@@ -193,13 +194,9 @@ fn who_asks_is_told_what_the_anonymous_may_see() {
         assert_eq!(told(at, &[&format!("{name}.rollcall")]), ["10.0.0.1"]);
     }
 
-    let mut key = Command::new(binary());
-    key.args(["access", "add-key", "anonymous", "--subscribe", "shop"]);
-    key.args(["--publish", "*"]);
-    let key = key
-        .args(["--http", &node.addresses.meta.to_string()])
-        .output();
-    assert!(key.expect("the program runs").status.success());
+    Cli::line("access add-key anonymous --subscribe shop --publish *")
+        .at(node.addresses.meta)
+        .ok();
 
     eventually("what may not be seen is refused", || {
         status(at, &["orders.rollcall"]) == "REFUSED"

@@ -1,11 +1,9 @@
 //! The timer that ends an override, in real time.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rollcall_tests::heartbeats::Heartbeats;
-use rollcall_tests::program::binary;
-use rollcall_tests::{Registration, Rollcall, cpu, eventually};
+use rollcall_tests::{Cli, Registration, Rollcall, cpu, eventually};
 
 #[test]
 fn an_override_ends_a_minute_after_its_instance_unless_it_is_pinned_or_the_instance_returns() {
@@ -18,13 +16,10 @@ fn an_override_ends_a_minute_after_its_instance_unless_it_is_pinned_or_the_insta
     };
     let providers = [returning, pinned, gone].map(provider);
     for arguments in [&[returning][..], &[pinned, "--pin"], &[gone]] {
-        let mut command = Command::new(binary());
-        command
-            .args(["instance", "offline", "shop"])
-            .args(arguments);
-        command.args(["--http", &node.addresses.meta.to_string()]);
-        let output = command.output().expect("the binary runs");
-        assert!(output.status.success(), "{output:?}");
+        Cli::line("instance offline shop")
+            .args(arguments)
+            .at(node.addresses.meta)
+            .ok();
     }
     let ends = || {
         let lines = node.logged("admin change").into_iter();

@@ -65,9 +65,9 @@ on_one_and_two_cores!(clients_survive_a_crash);
 fn a_configuration_value_is_told_again_after_the_clients_come_back(cores: usize) {
     use rollcall_tests::{ClientKind, Relay};
     let node = Rollcall::start(cores);
-    let relay = Relay::to(node.addresses);
+    let relay = Relay::to(node.addresses.bolt);
     let mut client = SimClient::start(ClientKind::Java("6.5.6"));
-    client.connect(relay.endpoint, "DEFAULT_ZONE", None);
+    client.connect(relay.serve_discovery(), "DEFAULT_ZONE", None);
     client.configure("setting", "setting");
     assert_eq!(client.config("setting"), None);
     node.put_config("setting", 1, "before");

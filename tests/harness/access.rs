@@ -1,9 +1,9 @@
 //! Manages access keys with `rollcall access`.
 
-use std::process::{Command, Output};
+use std::process::Output;
 
-use crate::http;
-use crate::program::{Rollcall, binary};
+use crate::program::Rollcall;
+use crate::{Cli, http};
 
 /// The credentials of an access key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,10 +39,10 @@ impl Key {
 
 /// Runs `rollcall access` with these arguments against the node.
 pub fn run_access(node: &Rollcall, args: &[&str]) -> Output {
-    let mut command = Command::new(binary());
-    command.arg("access").args(args);
-    command.args(["--http", &node.addresses.meta.to_string()]);
-    command.output().expect("the program runs")
+    Cli::line("access")
+        .args(args)
+        .at(node.addresses.meta)
+        .output()
 }
 
 /// Runs `rollcall access`, asserts that it succeeds and returns its output.

@@ -1,9 +1,6 @@
 //! Reads the health of a node as load balancers, clients and operators do.
 
-use std::process::Command;
-
-use crate::program::binary;
-use crate::{Rollcall, eventually, http};
+use crate::{Cli, Rollcall, eventually, http};
 
 /// The result of `rollcall status`.
 #[derive(Debug)]
@@ -16,9 +13,7 @@ pub struct Status {
 
 /// Runs `rollcall status` against a node.
 pub fn status(node: &Rollcall) -> Status {
-    let mut command = Command::new(binary());
-    command.args(["status", "--http", &node.addresses.session.to_string()]);
-    let output = command.output().expect("the program runs");
+    let output = Cli::line("status").at(node.addresses.session).output();
     Status {
         code: output.status.code(),
         text: String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),

@@ -9,6 +9,7 @@ pub mod access;
 pub mod addresses;
 pub mod browser;
 pub mod bystander;
+pub mod cli;
 pub mod client;
 pub mod cluster;
 pub mod cluster_checks;
@@ -47,6 +48,7 @@ pub mod workload;
 
 use std::time::Duration;
 
+pub use cli::Cli;
 pub use client::{ObservedList, SimClient};
 pub use cluster::Cluster;
 pub use drivers::{ClientKind, EVERY_CLIENT, EVERY_NACOS_CLIENT, ONE_OF_EACH};

@@ -9,8 +9,8 @@ use std::process::{Child, Command, Output, Stdio};
 use tempfile::TempDir;
 
 use crate::drivers::{require, scanner};
-use crate::program::{Addresses, binary};
-use crate::{ClientKind, Options, Rollcall, SimClient};
+use crate::program::Addresses;
+use crate::{Cli, ClientKind, Options, Rollcall, SimClient};
 
 /// The address that tunnels listen on. To clients it looks like a host other than the node's.
 const TUNNEL: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
@@ -39,11 +39,8 @@ impl Certificates {
     /// Runs a `rollcall tls` subcommand on this directory, for example to issue or revoke a
     /// certificate.
     pub fn run_tls(&self, what: &str, more: &[&str]) {
-        let mut command = Command::new(binary());
-        command.args(["tls", what]).args(more);
-        let done = command.arg("--folder").arg(self.folder.path()).output();
-        let done = done.expect("the program runs");
-        assert!(done.status.success(), "{done:?}");
+        let command = Cli::new(["tls", what]).args(more);
+        command.arg("--folder").arg(self.folder.path()).ok();
     }
 
     /// The path of a generated file.
@@ -74,17 +71,15 @@ impl Certificates {
     /// Runs a `rollcall` command as an operator with the certificate `name`.
     pub fn run_as_operator(&self, name: &str, command: &[&str], node: SocketAddr) -> Output {
         let variable = |key: &str| format!("ROLLCALL__TLS__{key}");
-        let mut rollcall = Command::new(binary());
-        rollcall
-            .args(command)
-            .args(["--http", &format!("https://{node}")])
+        Cli::new(command)
+            .at(format!("https://{node}"))
             .env(variable("AUTHORITY"), self.path_string("nodes-ca.pem"))
             .env(
                 variable("CERTIFICATE"),
                 self.path_string(&format!("{name}.pem")),
             )
-            .env(variable("KEY"), self.path_string(&format!("{name}.key")));
-        rollcall.output().expect("the program runs")
+            .env(variable("KEY"), self.path_string(&format!("{name}.key")))
+            .output()
     }
 
     /// Scans these ports with a client certificate and checks their TLS against Mozilla's

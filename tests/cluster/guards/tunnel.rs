@@ -1,19 +1,15 @@
 //! A TLS tunnel with a client certificate, so that the plaintext clients can present one.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::thread;
-use std::time::Duration;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 
-use rollcall_tests::Certificates;
+use rollcall_tests::relay::{Connection, Direction, Filter};
+use rollcall_tests::{Certificates, Relay};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-
-/// How long one direction waits for input before the other has its turn.
-const TURN: Duration = Duration::from_millis(5);
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 /// Forwards connections to `server` with the certificate `name`, and returns the address to connect to.
 pub(super) fn open(server: SocketAddr, certificates: &Certificates, name: &str) -> SocketAddr {
@@ -31,36 +27,37 @@ pub(super) fn open(server: SocketAddr, certificates: &Certificates, name: &str) 
         .with_root_certificates(roots)
         .with_client_auth_cert(vec![certificate(name)], key);
     let config = Arc::new(config.expect("a matching key"));
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("it is bound");
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let config = Arc::clone(&config);
-            thread::spawn(move || forward(client, server, config));
-        }
-    });
-    address
+    let new_filter = move |connection| encrypt(connection, Arc::clone(&config));
+    Relay::with_filter(server.ip(), server, new_filter).address
 }
 
-fn forward(mut client: TcpStream, server: SocketAddr, config: Arc<ClientConfig>) -> io::Result<()> {
+/// Completes the handshake with the server, and returns the filter that translates between plaintext and TLS.
+fn encrypt(connection: Arc<Connection>, config: Arc<ClientConfig>) -> io::Result<Filter> {
     let name = ServerName::try_from("localhost").expect("a host name");
-    let session = ClientConnection::new(config, name).expect("a session");
-    let mut server = StreamOwned::new(session, TcpStream::connect(server)?);
-    server.conn.complete_io(&mut server.sock)?;
-    client.set_read_timeout(Some(TURN))?;
-    server.sock.set_read_timeout(Some(TURN))?;
-    while copy_available(&mut client, &mut server)? && copy_available(&mut server, &mut client)? {}
-    Ok(())
-}
-
-/// Returns false at the end of the input.
-fn copy_available(from: &mut impl Read, to: &mut impl Write) -> io::Result<bool> {
-    let mut bytes = [0; 16_384];
-    match from.read(&mut bytes) {
-        Ok(length) => to.write_all(&bytes[..length]).map(|()| length > 0),
-        Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
-            Ok(true)
+    let mut session = ClientConnection::new(config, name).expect("a session");
+    session.complete_io(&mut &connection.server)?;
+    let session = Mutex::new(session);
+    Ok(Box::new(move |direction, mut bytes| {
+        let mut session = session.lock().expect("no holder panics");
+        if direction == Direction::ToServer {
+            session.writer().write_all(bytes)?;
+            while session.wants_write() {
+                session.write_tls(&mut &connection.server)?;
+            }
+            return Ok(());
         }
-        Err(error) => Err(error),
-    }
+        loop {
+            let state = session.process_new_packets().map_err(io::Error::other)?;
+            let mut plaintext = vec![0; state.plaintext_bytes_to_read()];
+            session.reader().read_exact(&mut plaintext)?;
+            connection.send(direction, &plaintext)?;
+            if state.peer_has_closed() {
+                return Err(ErrorKind::ConnectionAborted.into());
+            }
+            if bytes.is_empty() {
+                return Ok(());
+            }
+            session.read_tls(&mut bytes)?;
+        }
+    }))
 }

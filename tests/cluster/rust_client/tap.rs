@@ -1,10 +1,11 @@
 //! A proxy in front of a node's Bolt port that records the frames of each connection.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use rollcall_tests::Relay;
 use rollcall_tests::frame::{Frame, FrameKind, REQUEST};
+use rollcall_tests::relay::{Connection, Direction, Filter};
 
 use super::*;
 
@@ -15,7 +16,7 @@ pub(super) struct Tap {
 
 /// One connection. A frame is recorded before it is forwarded.
 pub(super) struct Tapped {
-    client: TcpStream,
+    connection: Arc<Connection>,
     pub(super) to_server: Vec<Frame>,
     pub(super) to_client: Vec<Frame>,
 }
@@ -27,45 +28,18 @@ impl Tap {
 
     /// Listens on a loopback address. `edit` may change the bytes of each frame from a client.
     pub(super) fn on(host: &str, node: &Rollcall, edit: fn(&mut [u8])) -> Self {
-        let listener = TcpListener::bind((host, 0)).expect("a port");
-        let tap = Self {
-            address: listener.local_addr().expect("a bound socket"),
-            connections: Arc::default(),
-        };
-        let (bolt, all) = (node.addresses.bolt, Arc::clone(&tap.connections));
-        std::thread::spawn(move || {
-            for client in listener.incoming().map_while(Result::ok) {
-                let Ok(server) = TcpStream::connect(bolt) else {
-                    continue;
-                };
-                let twin = |stream: &TcpStream| stream.try_clone().expect("a descriptor");
-                let mut connections = all.lock().expect("no holder panics");
-                let index = connections.len();
-                connections.push(Tapped {
-                    client: twin(&client),
-                    to_server: Vec::new(),
-                    to_client: Vec::new(),
-                });
-                for (from, to, is_request) in [
-                    (twin(&client), twin(&server), true),
-                    (server, client, false),
-                ] {
-                    let all = Arc::clone(&all);
-                    std::thread::spawn(move || {
-                        forward(from, to, |frame, bytes| {
-                            let mut connections = all.lock().expect("no holder panics");
-                            if is_request {
-                                edit(bytes);
-                                connections[index].to_server.push(frame);
-                            } else {
-                                connections[index].to_client.push(frame);
-                            }
-                        });
-                    });
-                }
-            }
+        let connections = Arc::<Mutex<Vec<Tapped>>>::default();
+        let (ip, all) = (
+            host.parse().expect("an IP address"),
+            Arc::clone(&connections),
+        );
+        let relay = Relay::with_filter(ip, node.addresses.bolt, move |connection| {
+            Ok(recorder(connection, Arc::clone(&all), edit))
         });
-        tap
+        Self {
+            address: relay.address,
+            connections,
+        }
     }
 
     pub(super) fn settings(&self) -> Settings {
@@ -99,20 +73,43 @@ impl Tapped {
     }
 
     pub(super) fn cut(&self) {
-        let _ = self.client.shutdown(Shutdown::Both);
+        let _ = self.connection.client.shutdown(Shutdown::Both);
     }
 }
 
-fn forward(mut from: TcpStream, mut to: TcpStream, record: impl Fn(Frame, &mut [u8])) {
-    let _ = to.set_nodelay(true);
-    let (mut bytes, mut chunk) = (Vec::new(), [0; 16 << 10]);
-    while let Ok(len @ 1..) = from.read(&mut chunk) {
-        bytes.extend(&chunk[..len]);
+/// Adds a connection to `all`, and returns the filter that records its frames.
+fn recorder(
+    connection: Arc<Connection>,
+    all: Arc<Mutex<Vec<Tapped>>>,
+    edit: fn(&mut [u8]),
+) -> Filter {
+    let index = {
+        let mut all = all.lock().expect("no holder panics");
+        all.push(Tapped {
+            connection: Arc::clone(&connection),
+            to_server: Vec::new(),
+            to_client: Vec::new(),
+        });
+        all.len() - 1
+    };
+    let buffers: [Mutex<Vec<u8>>; 2] = Default::default();
+    Box::new(move |direction, chunk| {
+        let mut bytes = buffers[direction as usize]
+            .lock()
+            .expect("no holder panics");
+        bytes.extend(chunk);
         while let Some((frame, len)) = Frame::decode(&bytes) {
-            record(frame, &mut bytes[..len]);
-            let _ = to.write_all(&bytes[..len]);
+            let mut all = all.lock().expect("no holder panics");
+            if direction == Direction::ToServer {
+                edit(&mut bytes[..len]);
+                all[index].to_server.push(frame);
+            } else {
+                all[index].to_client.push(frame);
+            }
+            drop(all);
+            connection.send(direction, &bytes[..len])?;
             bytes.drain(..len);
         }
-    }
-    let _ = to.shutdown(Shutdown::Both);
+        Ok(())
+    })
 }
