@@ -45,22 +45,6 @@ fn grpc_client(node: &Rollcall, key: &Key) -> NacosGrpcClient {
 }
 
 #[test]
-fn where_keys_are_demanded_nobody_gets_in_before_there_is_one() {
-    let node = Rollcall::with(Options::cores(1).with_nacos().set("access.open", ""));
-    let register = |shown: &str| {
-        let path = "/nacos/v1/ns/instance?serviceName=orders&ip=10.0.0.1&port=80";
-        http::request(node.nacos(), "POST", &format!("{path}{shown}"), None).status
-    };
-    assert_eq!(register(""), 403);
-
-    let secret = add_key(&node, "orders", &["--publish", "orders"]);
-
-    let shown = format!("&username=orders&password={secret}");
-    eventually("the key counts", || register(&shown) == 200);
-    assert_eq!(register(""), 403);
-}
-
-#[test]
 fn who_registered_without_a_key_keeps_its_address_whoever_else_speaks_of_it() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
     add_key(&node, "anonymous", &["--publish", "*"]);

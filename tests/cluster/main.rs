@@ -1,4 +1,4 @@
-//! The default tier of process tests: the real binary, alone and as a cluster, with raw clients. One file per subject.
+//! The process tier: the real binary, alone and as a cluster, with raw clients. One file per subject.
 //!
 //! These tests need no tool beyond the build's and no privileges. A test waits for what must happen, and proves an absence by a later event.
 #![forbid(unsafe_code)]

@@ -1,7 +1,7 @@
 //! Every port that requires client certificates rejects peers with no certificate, an invalid one,
 //! or a corrupted handshake.
 //!
-//! `ROLLCALL_STRANGERS=10000 cargo test --workspace --test cluster strangers` sets the number of
+//! `ROLLCALL_STRANGERS=10000 cargo test --workspace --features process --test cluster strangers` sets the number of
 //! attempts per port.
 
 use std::io::{Read, Write};

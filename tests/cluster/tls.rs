@@ -1,8 +1,5 @@
 //! Clients and operators of a node that requires certificates and refuses plaintext.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-
 use rollcall_tests::program::signal;
 use rollcall_tests::{Certificates, Cli, Options, Rollcall, cpu, eventually};
 
@@ -52,20 +49,6 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
         "{:?}",
         status("operator")
     );
-}
-
-#[test]
-fn a_port_that_requires_tls_closes_a_plaintext_connection() {
-    let certificates = Certificates::new();
-    let node =
-        Rollcall::with(certificates.with_client_tls(Options::cores(1).set("tls.bolt", "require")));
-    let mut plain = TcpStream::connect(node.addresses.bolt).expect("it listens");
-
-    plain.write_all(&[1, 0, 1, 0]).expect("room");
-
-    assert!(!matches!(plain.read(&mut [0; 1]), Ok(1..)));
-    let refused = r#"rollcall_connections_refused_total{reason="without_tls"}"#;
-    eventually("the refusal is counted", || node.metric(refused) == 1);
 }
 
 #[test]

@@ -198,6 +198,17 @@ impl NacosGrpcClient {
         receive(&self.pushes)
     }
 
+    /// Reads pushes until one lists exactly the instances with these ports, given in ascending order.
+    pub fn wait_for_ports(&self, ports: &[u16]) {
+        crate::eventually(&format!("a push lists the ports {ports:?}"), || {
+            let push = self.next_push().expect("the connection is open");
+            let hosts = push["hosts"].as_array().expect("a list").iter();
+            let mut listed: Vec<_> = hosts.map(|host| host["port"].clone()).collect();
+            listed.sort_by_key(Json::as_u64);
+            listed == ports
+        });
+    }
+
     /// Waits for the next `ConfigChangeNotifyRequest`, which is not acknowledged in the background.
     /// Returns `None` once the connection has ended.
     pub fn next_notification(&self) -> Option<Json> {
