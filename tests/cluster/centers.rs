@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use rollcall_tests::cluster_checks::wait_until_settled;
 use rollcall_tests::{
     Certificates, Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http,
 };
@@ -70,58 +69,59 @@ impl Observer {
     }
 }
 
-on_one_and_two_cores! {
-    fn each_center_is_shown_and_one_that_is_lost_stays_as_it_was(cores: usize) {
-        let [east, mut west, south] = ["east", "west", "south"].map(|name| center(name, cores));
-        name(&east, "west", &[west.addresses.bolt]);
-        let mut subscriber = Observer::at(&east);
-        let (_here, _there) = (publish(&east, "in east"), publish(&west, "in west"));
-        subscriber.sees("east", &["in east"]);
-        subscriber.sees("west", &["in west"]);
-        // Existing subscribers also see a data center that is added later.
-        let _elsewhere = publish(&south, "in south");
-        name(&east, "south", &[south.addresses.bolt]);
-        subscriber.sees("south", &["in south"]);
+fn each_center_is_shown_and_one_that_is_lost_stays_as_it_was(cores: usize) {
+    let [east, mut west, south] = ["east", "west", "south"].map(|name| center(name, cores));
+    name(&east, "west", &[west.addresses.bolt]);
+    let mut subscriber = Observer::at(&east);
+    let (_here, _there) = (publish(&east, "in east"), publish(&west, "in west"));
+    subscriber.sees("east", &["in east"]);
+    subscriber.sees("west", &["in west"]);
+    // Existing subscribers also see a data center that is added later.
+    let _elsewhere = publish(&south, "in south");
+    name(&east, "south", &[south.addresses.bolt]);
+    subscriber.sees("south", &["in south"]);
 
-        west.wait_for_journal();
-        west.kill();
+    west.kill();
 
-        let health = || http::get(east.addresses.meta, "/readyz").body;
-        eventually("the node says which center it does not reach", || health().contains("data center west"));
-        let _one_more = publish(&south, "more in south");
-        subscriber.sees("south", &["in south", "more in south"]);
-        // An unreachable data center causes no push.
-        subscriber.hears_nothing();
+    let health = || http::get(east.addresses.meta, "/readyz").body;
+    eventually("the node says which center it does not reach", || {
+        health().contains("data center west")
+    });
+    let _one_more = publish(&south, "more in south");
+    subscriber.sees("south", &["in south", "more in south"]);
+    // An unreachable data center causes no push.
+    subscriber.hears_nothing();
 
-        west.restart();
-        let _again = publish(&west, "in west again");
-        // The restored publisher stays listed, here too, while `west` waits for its client to
-        // reconnect.
-        subscriber.sees("west", &["in west", "in west again"]);
-        eventually("all is well again", || health() == "ok");
-    }
-
-    fn whoever_looks_no_further_sees_its_own_center_and_a_center_can_be_taken_back(cores: usize) {
-        let [east, west] = ["east", "west"].map(|name| center(name, cores));
-        name(&east, "west", &[west.addresses.bolt]);
-        let _there = publish(&west, "in west");
-        let mut subscriber = Observer::at(&east);
-        subscriber.sees("west", &["in west"]);
-        let mut near = east.client();
-        near.register_ok(&Registration::new(SERVICE, "near").subscribe("dataCenter"));
-        assert_eq!(near.list().segment, "east");
-
-        let removed = http::post(east.addresses.meta, "/api/centers/remove?name=west", "");
-
-        assert_eq!(removed.json()["success"], true, "{}", removed.body);
-        let _more = publish(&west, "more in west");
-        let _here = publish(&east, "in east");
-        subscriber.sees("east", &["in east"]);
-        assert_eq!(near.list_of(&["in east"]).segment, "east");
-        subscriber.hears_nothing();
-        eventually("it is no client there any more", || !has_east(&west));
-    }
+    west.restart();
+    let _again = publish(&west, "in west again");
+    // The restored publisher stays listed, here too, while `west` waits for its client to
+    // reconnect.
+    subscriber.sees("west", &["in west", "in west again"]);
+    eventually("all is well again", || health() == "ok");
 }
+on_one_and_two_cores!(each_center_is_shown_and_one_that_is_lost_stays_as_it_was);
+
+fn whoever_looks_no_further_sees_its_own_center_and_a_center_can_be_taken_back(cores: usize) {
+    let [east, west] = ["east", "west"].map(|name| center(name, cores));
+    name(&east, "west", &[west.addresses.bolt]);
+    let _there = publish(&west, "in west");
+    let mut subscriber = Observer::at(&east);
+    subscriber.sees("west", &["in west"]);
+    let mut near = east.client();
+    near.register_ok(&Registration::new(SERVICE, "near").subscribe("dataCenter"));
+    assert_eq!(near.list().segment, "east");
+
+    let removed = http::post(east.addresses.meta, "/api/centers/remove?name=west", "");
+
+    assert_eq!(removed.json()["success"], true, "{}", removed.body);
+    let _more = publish(&west, "more in west");
+    let _here = publish(&east, "in east");
+    subscriber.sees("east", &["in east"]);
+    assert_eq!(near.list_of(&["in east"]).segment, "east");
+    subscriber.hears_nothing();
+    eventually("it is no client there any more", || !has_east(&west));
+}
+on_one_and_two_cores!(whoever_looks_no_further_sees_its_own_center_and_a_center_can_be_taken_back);
 
 /// Writes a bundle of one data center's certificate file and the other's node authority.
 fn bundle(own: &Certificates, name: &str, other: &Certificates) -> String {
@@ -163,8 +163,6 @@ fn a_center_of_the_configuration_is_followed_wherever_its_servers_go_until_opera
 {
     let west = Cluster::new().set("node.data_center", "west");
     let mut nodes = west.start_all();
-    // The first server list must name more than the node that is killed.
-    wait_until_settled(&nodes);
     let tells = nodes[0].addresses.session;
     let options = Options::cores(1).set("node.data_center", "east");
     let mut east =
@@ -179,7 +177,7 @@ fn a_center_of_the_configuration_is_followed_wherever_its_servers_go_until_opera
     subscriber.sees("west", &["in west"]);
 
     // If the killed node is also the discovery endpoint, its last server list stays in use.
-    nodes[taken].kill();
+    nodes[taken].kill_now();
 
     let _more = publish(&nodes[other], "more in west");
     subscriber.sees("west", &["in west", "more in west"]);
@@ -194,7 +192,8 @@ fn a_center_of_the_configuration_is_followed_wherever_its_servers_go_until_opera
 #[test]
 fn another_server_of_a_center_takes_the_place_of_one_that_dies() {
     let west = Cluster::new().set("node.data_center", "west");
-    let mut nodes = west.start_all();
+    // A cluster that reports itself ready survives the loss of a node.
+    let mut nodes = west.start_unsettled(|_, options| options);
     let east = center("east", 1);
     let servers: Vec<_> = nodes.iter().map(|node| node.addresses.bolt).collect();
     name(&east, "west", &servers);
@@ -207,7 +206,7 @@ fn another_server_of_a_center_takes_the_place_of_one_that_dies() {
     let _there = publish(&nodes[other], "in west");
     subscriber.sees("west", &["in west"]);
 
-    nodes[taken].kill();
+    nodes[taken].kill_now();
 
     let _more = publish(&nodes[other], "more in west");
     subscriber.sees("west", &["in west", "more in west"]);

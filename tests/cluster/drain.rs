@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
+use rollcall_tests::cluster::leader;
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, services, subscribers, wait_until_settled,
 };
@@ -17,70 +18,106 @@ use serde_json::Value as Json;
 
 const PAIRS: usize = 100;
 
-on_one_and_two_cores! {
-    fn a_drain_pushes_nothing_and_ends_with_exit_code_0(cores: usize) {
-        let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 2_000));
-        let mut publishers: Vec<_> = (0..PAIRS).map(|_| node.client()).collect();
-        let mut subscribers: Vec<_> = (0..PAIRS).map(|_| node.client()).collect();
-        for (number, publisher) in publishers.iter_mut().enumerate() {
-            let service = Registration::new(&format!("service {}", number % 10), &format!("p{number}"));
-            publisher.register_ok(&service.publish(Some(&[format!("value {number}").into()])));
-        }
-        for (number, subscriber) in subscribers.iter_mut().enumerate() {
-            let service = Registration::new(&format!("service {}", number % 10), &format!("s{number}"));
-            subscriber.register_ok(&service.subscribe("global"));
-            subscriber.list_until(|list| list.strings().len() == PAIRS / 10);
-        }
-
-        let started = Instant::now();
-        let ends: Vec<_> = subscribers.into_iter().chain(publishers).map(closed_without_a_push).collect();
-
-        node.terminate();
-
-        let ends: Vec<_> = ends.into_iter().map(|end| end.join().expect("no push, and a close in time")).collect();
-        let first = ends.iter().min().expect("there are some").duration_since(started);
-        let last = ends.iter().max().expect("there are some").duration_since(started);
-        assert!(last - first > Duration::from_millis(500), "the closes are spread: {first:?} to {last:?}");
-        assert_eq!(node.wait_for_exit(CLOSE_TIMEOUT).code(), Some(0));
+fn a_drain_pushes_nothing_and_ends_with_exit_code_0(cores: usize) {
+    let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 2_000));
+    let mut publishers: Vec<_> = (0..PAIRS).map(|_| node.client()).collect();
+    let mut subscribers: Vec<_> = (0..PAIRS).map(|_| node.client()).collect();
+    for (number, publisher) in publishers.iter_mut().enumerate() {
+        let service = Registration::new(&format!("service {}", number % 10), &format!("p{number}"));
+        publisher.register_ok(&service.publish(Some(&[format!("value {number}").into()])));
+    }
+    for (number, subscriber) in subscribers.iter_mut().enumerate() {
+        let service = Registration::new(&format!("service {}", number % 10), &format!("s{number}"));
+        subscriber.register_ok(&service.subscribe("global"));
+        subscriber.list_until(|list| list.strings().len() == PAIRS / 10);
     }
 
-    fn a_node_without_clients_ends_at_once(cores: usize) {
-        // The drain outlasts the test, so the node must not wait for it.
-        let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 600_000));
-        let started = Instant::now();
+    let started = Instant::now();
+    let ends: Vec<_> = subscribers
+        .into_iter()
+        .chain(publishers)
+        .map(closed_without_a_push)
+        .collect();
 
-        assert_eq!(node.stop().code(), Some(0));
+    node.terminate();
 
-        timing::report("a node without clients stops", started.elapsed(), Duration::from_secs(2));
-    }
-
-    fn a_second_signal_ends_at_once(cores: usize) {
-        let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 600_000));
-        let mut clients: Vec<_> = (0..10).map(|_| node.client()).collect();
-        clients.iter_mut().for_each(|client| drop(client.heartbeat()));
-        node.terminate();
-        lists_itself_no_more(&node);
-
-        let started = Instant::now();
-        node.terminate();
-
-        node.wait_for_exit(CLOSE_TIMEOUT);
-        timing::report("a second signal stops a draining node", started.elapsed(), Duration::from_secs(5));
-    }
-
-    fn a_draining_node_lists_itself_no_more_and_takes_no_connection(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 10_000));
-        let mut clients: Vec<_> = (0..20).map(|_| node.client()).collect();
-        clients.iter_mut().for_each(|client| drop(client.heartbeat()));
-
-        node.terminate();
-        cpu::release();
-
-        lists_itself_no_more(&node);
-        eventually("a draining node takes no connection", || TcpStream::connect(node.addresses.bolt).is_err());
-        clients.iter_mut().for_each(|client| drop(client.until_closed(CLOSE_TIMEOUT)));
-    }
+    let ends: Vec<_> = ends
+        .into_iter()
+        .map(|end| end.join().expect("no push, and a close in time"))
+        .collect();
+    let first = ends
+        .iter()
+        .min()
+        .expect("there are some")
+        .duration_since(started);
+    let last = ends
+        .iter()
+        .max()
+        .expect("there are some")
+        .duration_since(started);
+    assert!(
+        last - first > Duration::from_millis(500),
+        "the closes are spread: {first:?} to {last:?}"
+    );
+    assert_eq!(node.wait_for_exit(CLOSE_TIMEOUT).code(), Some(0));
 }
+on_one_and_two_cores!(a_drain_pushes_nothing_and_ends_with_exit_code_0);
+
+fn a_node_without_clients_ends_at_once(cores: usize) {
+    // The drain outlasts the test, so the node must not wait for it.
+    let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 600_000));
+    let started = Instant::now();
+
+    assert_eq!(node.stop().code(), Some(0));
+
+    timing::report(
+        "a node without clients stops",
+        started.elapsed(),
+        Duration::from_secs(2),
+    );
+}
+on_one_and_two_cores!(a_node_without_clients_ends_at_once);
+
+fn a_second_signal_ends_at_once(cores: usize) {
+    let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 600_000));
+    let mut clients: Vec<_> = (0..10).map(|_| node.client()).collect();
+    clients
+        .iter_mut()
+        .for_each(|client| drop(client.heartbeat()));
+    node.terminate();
+    lists_itself_no_more(&node);
+
+    let started = Instant::now();
+    node.terminate();
+
+    node.wait_for_exit(CLOSE_TIMEOUT);
+    timing::report(
+        "a second signal stops a draining node",
+        started.elapsed(),
+        Duration::from_secs(5),
+    );
+}
+on_one_and_two_cores!(a_second_signal_ends_at_once);
+
+fn a_draining_node_lists_itself_no_more_and_takes_no_connection(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 10_000));
+    let mut clients: Vec<_> = (0..20).map(|_| node.client()).collect();
+    clients
+        .iter_mut()
+        .for_each(|client| drop(client.heartbeat()));
+
+    node.terminate();
+    cpu::release();
+
+    lists_itself_no_more(&node);
+    eventually("a draining node takes no connection", || {
+        TcpStream::connect(node.addresses.bolt).is_err()
+    });
+    clients
+        .iter_mut()
+        .for_each(|client| drop(client.until_closed(CLOSE_TIMEOUT)));
+}
+on_one_and_two_cores!(a_draining_node_lists_itself_no_more_and_takes_no_connection);
 
 fn lists_itself_no_more(node: &Rollcall) {
     eventually("a draining node lists itself no more", || {
@@ -122,10 +159,9 @@ fn entry_of(node: &Rollcall, member: &Rollcall) -> Option<Json> {
 
 /// Waits for the slots to settle, then takes the leader or a follower out of `nodes`.
 fn take_node(nodes: &mut Vec<Rollcall>, is_leader: bool) -> Rollcall {
-    wait_until_settled(nodes);
-    let has_role = |node: &Rollcall| (node.metric("rollcall_raft_leads") == 1) == is_leader;
-    eventually("a node has the role", || nodes.iter().any(has_role));
-    nodes.remove(nodes.iter().position(has_role).unwrap_or(0))
+    let leader = leader(nodes);
+    let follower = usize::from(leader == 0);
+    nodes.remove(if is_leader { leader } else { follower })
 }
 
 fn begin_drain(node: &Rollcall) {
@@ -195,10 +231,7 @@ fn the_last_of_two_nodes_serves_every_slot() {
     for is_leader in [true, false] {
         let mut cluster = Cluster::new().set("session.drain_ms", 0);
         cluster.peer_addresses.truncate(2);
-        let mut nodes = std::thread::scope(|scope| {
-            let first = scope.spawn(|| cluster.start(0));
-            vec![cluster.start(1), first.join().expect("it starts")]
-        });
+        let mut nodes = cluster.start_all();
         let mut stopping = take_node(&mut nodes, is_leader);
         let mut client = publisher(&nodes[0], "before");
         let mut watching = subscribers(&nodes);
@@ -224,7 +257,7 @@ fn a_cluster_node_stops_on_a_second_signal_and_without_a_leader() {
     begin_drain(&hurried);
 
     assert_eq!(hurried.stop().code(), Some(0));
-    nodes[0].kill();
+    nodes[0].kill_now();
     assert_eq!(nodes[1].stop().code(), Some(0));
 }
 
@@ -239,7 +272,7 @@ fn owners_keep_the_publishers_of_a_dead_node_for_the_configured_grace_period() {
     assert_all_receive(&mut watching, &["orphan"]);
 
     let killed_at = Instant::now();
-    dying.kill();
+    dying.kill_now();
     cpu::release();
 
     watching[0].list_of(&[]);

@@ -6,10 +6,9 @@ use std::thread;
 use std::time::Duration;
 
 use rollcall_tests::access::{Key, add_key, run_access_ok};
-use rollcall_tests::cluster_checks::wait_until_settled;
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::events::{SseStream, values};
 use rollcall_tests::grpc::NacosGrpcClient;
-use rollcall_tests::program::free_port;
 use rollcall_tests::{
     Cluster, List, Options, RawClient, Registration, Rollcall, Text, WAIT_TIMEOUT, eventually, http,
 };
@@ -199,52 +198,61 @@ impl Providers {
     }
 }
 
-on_one_and_two_cores! {
-    fn every_consumer_obeys_an_override_of_every_protocols_instance(cores: usize) {
-        let (node, dns) = node_with_dns(cores);
-        let mut consumers = Consumers::of(&node, dns);
-        let _providers = Providers::register(&node);
-        let all = [A, B, C, D];
-        consumers.receive(&all);
+fn every_consumer_obeys_an_override_of_every_protocols_instance(cores: usize) {
+    let (node, dns) = node_with_dns(cores);
+    let mut consumers = Consumers::of(&node, dns);
+    let _providers = Providers::register(&node);
+    let all = [A, B, C, D];
+    consumers.receive(&all);
 
-        for (index, address) in all.into_iter().enumerate() {
-            change(&node, "shop", address, "enabled=false");
-            if index > 0 {
-                change(&node, "shop", all[index - 1], "enabled=true");
-            }
-
-            let others: Vec<_> = all.into_iter().filter(|&it| it != address).collect();
-            consumers.receive(&others);
+    for (index, address) in all.into_iter().enumerate() {
+        change(&node, "shop", address, "enabled=false");
+        if index > 0 {
+            change(&node, "shop", all[index - 1], "enabled=true");
         }
 
-        change(&node, "shop", D, "enabled=true&weight=3&metadata=track%3Dcanary");
-        consumers.receive(&[A, B, C, "10.0.0.4:80?weight=3&track=canary"]);
-        eventually("each change is audited", || audited(&node).len() == 8);
+        let others: Vec<_> = all.into_iter().filter(|&it| it != address).collect();
+        consumers.receive(&others);
     }
 
-    fn a_deregistration_on_any_protocol_ends_the_override_and_a_reconnect_does_not(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).with_nacos());
-        let providers = Providers::register(&node);
-        for address in [A, B, C, D] {
-            change(&node, "shop", address, "weight=2");
-        }
-        let reweighted = [A, B, C, D].map(|it| format!("{it}?weight=2"));
-        let reweighted = reweighted.each_ref().map(String::as_str);
-
-        drop((providers.bolt, providers.grpc));
-        wait_for_list(&node, "shop", &reweighted[2..]);
-        let providers = Providers::register(&node);
-        wait_for_list(&node, "shop", &reweighted);
-
-        providers.deregister(&node);
-        eventually("the overrides have ended", || stored_overrides(&node) == 0);
-        eventually("each end is audited", || {
-            audited(&node).iter().filter(|it| it.contains("deregistered")).count() == 4
-        });
-        let _providers = Providers::register(&node);
-        wait_for_list(&node, "shop", &[A, B, C, D]);
-    }
+    change(
+        &node,
+        "shop",
+        D,
+        "enabled=true&weight=3&metadata=track%3Dcanary",
+    );
+    consumers.receive(&[A, B, C, "10.0.0.4:80?weight=3&track=canary"]);
+    eventually("each change is audited", || audited(&node).len() == 8);
 }
+on_one_and_two_cores!(every_consumer_obeys_an_override_of_every_protocols_instance);
+
+fn a_deregistration_on_any_protocol_ends_the_override_and_a_reconnect_does_not(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).with_nacos());
+    let providers = Providers::register(&node);
+    for address in [A, B, C, D] {
+        change(&node, "shop", address, "weight=2");
+    }
+    let reweighted = [A, B, C, D].map(|it| format!("{it}?weight=2"));
+    let reweighted = reweighted.each_ref().map(String::as_str);
+
+    drop((providers.bolt, providers.grpc));
+    wait_for_list(&node, "shop", &reweighted[2..]);
+    let providers = Providers::register(&node);
+    wait_for_list(&node, "shop", &reweighted);
+
+    providers.deregister(&node);
+    eventually("the overrides have ended", || stored_overrides(&node) == 0);
+    eventually("each end is audited", || {
+        audited(&node)
+            .iter()
+            .filter(|it| it.contains("deregistered"))
+            .count()
+            == 4
+    });
+    let _providers = Providers::register(&node);
+    wait_for_list(&node, "shop", &[A, B, C, D]);
+}
+on_one_and_two_cores!(a_deregistration_on_any_protocol_ends_the_override_and_a_reconnect_does_not);
 
 #[test]
 fn text_consumers_get_unhealthy_instances_only_at_the_protect_threshold() {
@@ -305,7 +313,7 @@ fn an_override_survives_a_crash_and_a_backup_restores_it() {
     change(&node, "shop", A, "enabled=false");
     let backup = http::get(node.addresses.meta, "/api/operators").body;
 
-    node.kill();
+    node.kill_now();
     node.restart_on(1);
     let other = Rollcall::start(1);
     let restored = http::post(other.addresses.meta, "/api/operators", &backup);
@@ -373,7 +381,6 @@ fn a_key_overrides_only_its_own_registration_and_only_while_it_may_publish() {
 fn overrides_hold_on_every_node_through_concurrent_changes_and_a_failover() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let services: Vec<_> = (0..6).map(|number| format!("service-{number}")).collect();
     let mut provider = nodes[0].client();
     let mut subscribers: Vec<_> = nodes.iter().map(Rollcall::client).collect();
@@ -407,7 +414,7 @@ fn overrides_hold_on_every_node_through_concurrent_changes_and_a_failover() {
     for subscriber in &mut subscribers {
         subscriber.lists_until(&services, &[changed]);
     }
-    nodes[2].kill();
+    nodes[2].kill_now();
     eventually("a change commits without the node", || {
         nacos(&nodes[1], "PATCH", &services[0], B, "weight=3") == 200
     });
@@ -426,7 +433,6 @@ fn overrides_hold_on_every_node_through_concurrent_changes_and_a_failover() {
 fn a_new_override_right_after_a_deregistration_stays_on_a_cluster() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
-    wait_until_settled(&nodes);
     let mut provider = nodes[0].client();
     let registration = |round: usize| Registration::new("shop", &round.to_string());
     publish(&mut provider, "shop", B);
@@ -450,7 +456,6 @@ fn a_new_override_right_after_a_deregistration_stays_on_a_cluster() {
 fn a_node_without_a_leader_does_not_confirm_that_an_override_is_in_place() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_single_role_nodes(1, 1);
-    wait_until_settled(&nodes);
     let mut provider = nodes[4].client();
     publish(&mut provider, "shop", A);
     let session = nodes[4].addresses.meta;
@@ -460,7 +465,7 @@ fn a_node_without_a_leader_does_not_confirm_that_an_override_is_in_place() {
         eventually(what, || take_offline().json()["success"] == true);
     }
 
-    nodes[..3].iter_mut().for_each(Rollcall::kill);
+    nodes[..3].iter_mut().for_each(Rollcall::kill_now);
 
     // For all this node knows, the instance was put back through a node that it cannot reach.
     let reply = take_offline();

@@ -4,9 +4,10 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
+use rollcall_tests::addresses::own_ip;
 use rollcall_tests::events::SseStream;
-use rollcall_tests::program::{binary, signal};
-use rollcall_tests::{Cluster, Options, Registration, Rollcall, cpu, eventually, http};
+use rollcall_tests::program::signal;
+use rollcall_tests::{Cli, Cluster, Options, Registration, Rollcall, cpu, eventually, http};
 
 const SHOP: &str = "/v1/services/shop";
 
@@ -14,46 +15,43 @@ fn put(node: SocketAddr, provider: &str, more: &str) -> http::Reply {
     http::request(node, "PUT", &format!("{SHOP}/{provider}?{more}"), None)
 }
 
-on_one_and_two_cores! {
-    fn http_clients_and_raw_bolt_clients_see_each_other(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).with_nacos());
-        let mut bolt = node.client();
-        bolt.register_ok(&Registration::new("shop", "s").subscribe("dataCenter"));
-        let mut stream = SseStream::subscribe(node.addresses.session, SHOP);
-        assert_eq!(stream.next(), [""; 0]);
+fn http_clients_and_raw_bolt_clients_see_each_other(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).with_nacos());
+    let mut bolt = node.client();
+    bolt.register_ok(&Registration::new("shop", "s").subscribe("dataCenter"));
+    let mut stream = SseStream::subscribe(node.addresses.session, SHOP);
+    assert_eq!(stream.next(), [""; 0]);
 
-        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=600").status, 200);
+    assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=600").status, 200);
 
-        bolt.list_of(&["10.0.0.1:80"]);
-        assert_eq!(stream.next(), ["10.0.0.1:80"]);
-        bolt.register_ok(&Registration::new("shop", "p").publish(Some(&["10.0.0.2:80".into()])));
-        assert_eq!(stream.next(), ["10.0.0.1:80", "10.0.0.2:80"]);
-        let gone = http::request(node.nacos(), "DELETE", &format!("{SHOP}/10.0.0.1:80"), None);
-        assert_eq!(gone.status, 200);
-        bolt.list_of(&["10.0.0.2:80"]);
-    }
-
-    fn who_says_no_more_that_it_lives_is_gone_when_its_time_is_over(cores: usize) {
-        let node = Rollcall::with(Options::cores(cores).with_nacos());
-        let mut stream = SseStream::subscribe(node.nacos(), SHOP);
-        stream.next();
-
-        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=600").status, 200);
-        assert_eq!(stream.next(), ["10.0.0.1:80"]);
-        // The short time starts only now, or the arrival and the removal could merge into one push.
-        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=1").status, 200);
-
-        assert_eq!(stream.next(), [""; 0]);
-        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=0").status, 400);
-        assert_eq!(put(node.nacos(), "a/b", "").status, 404);
-    }
+    bolt.list_of(&["10.0.0.1:80"]);
+    assert_eq!(stream.next(), ["10.0.0.1:80"]);
+    bolt.register_ok(&Registration::new("shop", "p").publish(Some(&["10.0.0.2:80".into()])));
+    assert_eq!(stream.next(), ["10.0.0.1:80", "10.0.0.2:80"]);
+    let gone = http::request(node.nacos(), "DELETE", &format!("{SHOP}/10.0.0.1:80"), None);
+    assert_eq!(gone.status, 200);
+    bolt.list_of(&["10.0.0.2:80"]);
 }
+on_one_and_two_cores!(http_clients_and_raw_bolt_clients_see_each_other);
+
+fn who_says_no_more_that_it_lives_is_gone_when_its_time_is_over(cores: usize) {
+    let node = Rollcall::with(Options::cores(cores).with_nacos());
+    let mut stream = SseStream::subscribe(node.nacos(), SHOP);
+    stream.next();
+
+    assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=600").status, 200);
+    assert_eq!(stream.next(), ["10.0.0.1:80"]);
+    // The short time starts only now, or the arrival and the removal could merge into one push.
+    assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=1").status, 200);
+
+    assert_eq!(stream.next(), [""; 0]);
+    assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=0").status, 400);
+    assert_eq!(put(node.nacos(), "a/b", "").status, 404);
+}
+on_one_and_two_cores!(who_says_no_more_that_it_lives_is_gone_when_its_time_is_over);
 
 fn rollcall(node: &Rollcall, words: &[&str]) -> Command {
-    let mut command = Command::new(binary());
-    command.args(words);
-    command.args(["--http", &node.nacos().to_string()]);
-    command
+    Cli::new(words).at(node.nacos()).command()
 }
 
 #[test]
@@ -74,14 +72,7 @@ fn a_shell_provides_a_service_for_as_long_as_its_command_runs_and_sees_who_does(
     let names = rollcall(&node, &["list"]).output().expect("it runs");
     assert_eq!(String::from_utf8_lossy(&names.stdout), "shop\n");
 
-    let tables = |words: &[&str]| {
-        let mut command = Command::new(binary());
-        command.args(words);
-        command.args(["--http", &node.addresses.session.to_string()]);
-        let told = command.output().expect("it runs");
-        assert!(told.status.success(), "{told:?}");
-        String::from_utf8(told.stdout).expect("text")
-    };
+    let tables = |words: &[&str]| Cli::new(words).at(node.addresses.session).ok();
     let who_does = tables(&["show", "shop"]);
     assert!(
         who_does.contains("publisher") && who_does.contains("10.0.0.1:80"),
@@ -141,11 +132,9 @@ fn commands_of_a_shell_outlast_a_restart_of_their_node() {
 #[test]
 fn a_demonstration_shows_who_comes_and_ends_when_it_is_told_to() {
     cpu::claim();
-    // The demo uses the default ports, so give it addresses that are unique to this test process.
-    let [low, high, ..] = std::process::id().to_le_bytes();
-    let at = format!("127.{}.{low}.1", 100 + high % 100);
-    let mut demo = Command::new(binary());
-    demo.args(["demo", "--nodes", "3", "--bind", &at]);
+    // The demo uses the default ports.
+    let at = own_ip(1).to_string();
+    let mut demo = Cli::line("demo --nodes 3 --bind").arg(&at).command();
     let mut demo = demo.stdout(Stdio::piped()).spawn().expect("it runs");
     let said = BufReader::new(demo.stdout.take().expect("piped"));
     let mut said = said.lines().map(|line| line.expect("text"));
@@ -169,14 +158,7 @@ fn a_demonstration_shows_who_comes_and_ends_when_it_is_told_to() {
 #[test]
 fn what_is_said_to_one_node_of_a_cluster_is_read_at_another() {
     let cluster = Cluster::new();
-    let nodes: Vec<_> = std::thread::scope(|scope| {
-        let start = |index| Rollcall::with(cluster.options(index).with_nacos());
-        let starting = [0, 1, 2].map(|index| scope.spawn(move || start(index)));
-        starting
-            .into_iter()
-            .map(|it| it.join().expect("it starts"))
-            .collect()
-    });
+    let nodes = cluster.start_all_with_nacos();
     let mut stream = SseStream::subscribe(nodes[1].nacos(), SHOP);
     stream.next();
 

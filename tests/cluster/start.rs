@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rollcall_tests::program::{Addresses, Options, binary, signal};
-use rollcall_tests::{Rollcall, eventually, seccomp, timing};
+use rollcall_tests::{Cli, Rollcall, eventually, seccomp, timing};
 
 const USAGE: i32 = 64;
 const UNAVAILABLE: i32 = 69;
@@ -33,67 +33,107 @@ fn one_line(said: &str) -> &str {
     lines[0]
 }
 
-on_one_and_two_cores! {
-    fn a_taken_port_is_one_line_and_exit_code_69(cores: usize) {
-        let node = Rollcall::start(cores);
-        let data_dir = tempfile::tempdir().expect("a temporary folder");
-        let taken = node.addresses;
-        let free = Addresses::free();
+fn a_taken_port_is_one_line_and_exit_code_69(cores: usize) {
+    let node = Rollcall::start(cores);
+    let data_dir = tempfile::tempdir().expect("a temporary folder");
+    let taken = node.addresses;
+    let free = Addresses::free();
 
-        for addresses in [
-            Addresses { bolt: taken.bolt, ..free },
-            Addresses { session: taken.session, ..free },
-            Addresses { meta: taken.meta, ..free },
-            Addresses { data: taken.data, ..free },
-        ] {
-            let (code, said) = outcome(&mut Options::cores(cores).command(&addresses, data_dir.path()));
-            assert_eq!(code, Some(UNAVAILABLE), "{said}");
-            let ports = [addresses.bolt, addresses.session, addresses.meta, addresses.data];
-            let port = ports.iter().find(|address| [taken.bolt, taken.session, taken.meta, taken.data].contains(address));
-            assert!(one_line(&said).contains(&port.expect("one is taken").port().to_string()), "{said}");
-        }
-    }
-
-    fn a_data_directory_in_use_is_one_line_and_exit_code_69(cores: usize) {
-        let node = Rollcall::start(cores);
-
-        let (code, said) = outcome(&mut Options::cores(cores).command(&Addresses::free(), node.data_dir()));
-
+    for addresses in [
+        Addresses {
+            bolt: taken.bolt,
+            ..free
+        },
+        Addresses {
+            session: taken.session,
+            ..free
+        },
+        Addresses {
+            meta: taken.meta,
+            ..free
+        },
+        Addresses {
+            data: taken.data,
+            ..free
+        },
+    ] {
+        let (code, said) = outcome(&mut Options::cores(cores).command(&addresses, data_dir.path()));
         assert_eq!(code, Some(UNAVAILABLE), "{said}");
-        let pid = node.pid();
-        let must = format!("is in use by process {pid}; stop it or choose another --data-dir");
-        assert!(one_line(&said).ends_with(&must), "{said}");
-    }
-
-    fn what_operators_set_is_never_forgotten_silently(cores: usize) {
-        let data_dir = tempfile::tempdir().expect("a temporary folder");
-        std::fs::write(data_dir.path().join("operators.redb"), "damaged").expect("a temporary folder");
-
-        let (code, said) = outcome(&mut Options::cores(cores).command(&Addresses::free(), data_dir.path()));
-
-        assert_eq!(code, Some(UNAVAILABLE), "{said}");
-        assert!(one_line(&said).contains("operators.redb: damaged"), "{said}");
-    }
-
-    fn a_port_left_to_the_system_is_told_in_the_log(cores: usize) {
-        let node = Rollcall::start(cores);
-        let port = node.addresses.bolt.port().to_string();
-
-        assert!(node.log().iter().any(|line| line.contains("listening") && line.contains(&port)), "{:#?}", node.log());
-    }
-
-    fn a_node_is_ready_soon(cores: usize) {
-        binary();
-        let started = Instant::now();
-
-        let node = Rollcall::start(cores);
-
-        let took = started.elapsed();
-        node.client().heartbeat();
-        // The target is 100 ms on an idle machine.
-        timing::report(&format!("a node is ready, {cores} cores"), took, Duration::from_secs(3));
+        let ports = [
+            addresses.bolt,
+            addresses.session,
+            addresses.meta,
+            addresses.data,
+        ];
+        let port = ports
+            .iter()
+            .find(|address| [taken.bolt, taken.session, taken.meta, taken.data].contains(address));
+        assert!(
+            one_line(&said).contains(&port.expect("one is taken").port().to_string()),
+            "{said}"
+        );
     }
 }
+on_one_and_two_cores!(a_taken_port_is_one_line_and_exit_code_69);
+
+fn a_data_directory_in_use_is_one_line_and_exit_code_69(cores: usize) {
+    let node = Rollcall::start(cores);
+
+    let (code, said) =
+        outcome(&mut Options::cores(cores).command(&Addresses::free(), node.data_dir()));
+
+    assert_eq!(code, Some(UNAVAILABLE), "{said}");
+    let pid = node.pid();
+    let must = format!("is in use by process {pid}; stop it or choose another --data-dir");
+    assert!(one_line(&said).ends_with(&must), "{said}");
+}
+on_one_and_two_cores!(a_data_directory_in_use_is_one_line_and_exit_code_69);
+
+fn what_operators_set_is_never_forgotten_silently(cores: usize) {
+    let data_dir = tempfile::tempdir().expect("a temporary folder");
+    std::fs::write(data_dir.path().join("operators.redb"), "damaged").expect("a temporary folder");
+
+    let (code, said) =
+        outcome(&mut Options::cores(cores).command(&Addresses::free(), data_dir.path()));
+
+    assert_eq!(code, Some(UNAVAILABLE), "{said}");
+    assert!(
+        one_line(&said).contains("operators.redb: damaged"),
+        "{said}"
+    );
+}
+on_one_and_two_cores!(what_operators_set_is_never_forgotten_silently);
+
+fn a_port_left_to_the_system_is_told_in_the_log(cores: usize) {
+    let node = Rollcall::start(cores);
+    let port = node.addresses.bolt.port().to_string();
+
+    assert!(
+        node.log()
+            .iter()
+            .any(|line| line.contains("listening") && line.contains(&port)),
+        "{:#?}",
+        node.log()
+    );
+}
+on_one_and_two_cores!(a_port_left_to_the_system_is_told_in_the_log);
+
+fn a_node_is_ready_soon(cores: usize) {
+    binary();
+    let started = Instant::now();
+
+    let node = Rollcall::start(cores);
+
+    let took = started.elapsed();
+    node.client().heartbeat();
+    // The target is 100 ms on an idle machine.
+    timing::report(
+        &format!("a node is ready, {cores} cores"),
+        took,
+        Duration::from_secs(3),
+    );
+}
+on_one_and_two_cores!(a_node_is_ready_soon);
 
 #[test]
 fn a_bad_setting_is_exit_code_64() {
@@ -112,7 +152,7 @@ fn an_unknown_key_is_exit_code_64_and_the_nearest_name() {
     let file = data_dir.path().join("rollcall.toml");
     std::fs::write(&file, "[session]\nidle_close_sm = 1000\n").expect("a temporary folder");
 
-    let (code, said) = outcome(Command::new(binary()).arg("--config").arg(&file));
+    let (code, said) = outcome(Cli::line("--config").command().arg(&file));
 
     assert_eq!(code, Some(USAGE), "{said}");
     assert!(one_line(&said).contains("idle_close_ms"), "{said}");
@@ -120,14 +160,14 @@ fn an_unknown_key_is_exit_code_64_and_the_nearest_name() {
 
 #[test]
 fn an_unknown_flag_is_exit_code_64() {
-    let (code, said) = outcome(Command::new(binary()).arg("--no-such-flag"));
+    let (code, said) = outcome(&mut Cli::line("--no-such-flag").command());
 
     assert_eq!(code, Some(USAGE), "{said}");
 }
 
 #[test]
 fn no_cores_are_exit_code_64() {
-    let (code, said) = outcome(Command::new(binary()).args(["--cores", "0"]));
+    let (code, said) = outcome(&mut Cli::line("--cores 0").command());
 
     assert_eq!(code, Some(USAGE), "{said}");
     one_line(&said);

@@ -1,7 +1,7 @@
 //! Every port that requires client certificates rejects peers with no certificate, an invalid one,
 //! or a corrupted handshake.
 //!
-//! `ROLLCALL_STRANGERS=10000 cargo test --workspace --test cluster strangers` sets the number of
+//! `ROLLCALL_STRANGERS=10000 cargo test --workspace --features process --test cluster strangers` sets the number of
 //! attempts per port.
 
 use std::io::{Read, Write};
@@ -16,8 +16,9 @@ use rollcall_core::cluster::link::{
     Advertised, DialTarget, Handshake, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles,
 };
 use rollcall_core::model::names::NodeId;
+use rollcall_tests::addresses::free_port;
 use rollcall_tests::frame::Frame;
-use rollcall_tests::program::{free_port, signal};
+use rollcall_tests::program::signal;
 use rollcall_tests::{Certificates, Options, Rollcall};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;

@@ -5,11 +5,10 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rollcall_tests::cluster_checks::wait_until_settled;
-use rollcall_tests::program::{Addresses, binary, signal};
+use rollcall_tests::program::{Addresses, signal};
 use rollcall_tests::text::Text;
 use rollcall_tests::{
-    Cluster, Options, RawClient, Registration, Rollcall, eventually, http, timing,
+    Cli, Cluster, Options, RawClient, Registration, Rollcall, eventually, http, timing,
 };
 use serde_json::json;
 
@@ -23,11 +22,7 @@ fn publish(client: &mut RawClient, service: &str, version: i64, value: &str) {
 
 /// Runs `rollcall top`. Returns its output and the cells of each row of the service table.
 fn top(at: SocketAddr) -> (String, Vec<Vec<String>>) {
-    let mut command = Command::new(binary());
-    command.args(["top", "--once", "--http", &at.to_string()]);
-    let told = command.output().expect("it runs");
-    assert!(told.status.success(), "{told:?}");
-    let text = String::from_utf8(told.stdout).expect("text");
+    let text = Cli::line("top --once").at(at).ok();
     let rows = text
         .lines()
         .skip_while(|line| !line.starts_with("Service "));
@@ -39,37 +34,37 @@ fn top(at: SocketAddr) -> (String, Vec<Vec<String>>) {
     (text, rows)
 }
 
-on_one_and_two_cores! {
-    fn the_service_that_changes_most_is_on_top_with_those_who_publish_and_follow_it(cores: usize) {
-        let node = Rollcall::start(cores);
-        let mut client = node.client();
-        for service in ["quiet", "other"] {
-            publish(&mut client, service, 1, "10.0.0.1:80");
-        }
-        client.register_ok(&Registration::new(ECHO, "sees").subscribe("zone"));
-        node.client().register_ok(&Registration::new(ECHO, "sees").subscribe("global"));
-        let mut other = node.client();
-        other.register_ok(&Registration::new(ECHO, "sees, too").subscribe("dataCenter"));
-
-        for version in 1..=50 {
-            publish(&mut client, ECHO, version, &format!("10.0.0.{version}:80"));
-        }
-
-        let (text, rows) = top(node.addresses.meta);
-        assert_eq!(rows.len(), 3, "{text}");
-        assert_eq!((&*rows[0][0], &*rows[0][2]), (ECHO, "1"), "{text}");
-        assert_ne!(rows[0][1], "0", "{text}");
-        assert!(text.contains("standalone node"), "{text}");
-        eventually("who is gone follows nothing", || top(node.addresses.data).1[0][3] == "2");
+fn the_service_that_changes_most_is_on_top_with_those_who_publish_and_follow_it(cores: usize) {
+    let node = Rollcall::start(cores);
+    let mut client = node.client();
+    for service in ["quiet", "other"] {
+        publish(&mut client, service, 1, "10.0.0.1:80");
     }
+    client.register_ok(&Registration::new(ECHO, "sees").subscribe("zone"));
+    node.client()
+        .register_ok(&Registration::new(ECHO, "sees").subscribe("global"));
+    let mut other = node.client();
+    other.register_ok(&Registration::new(ECHO, "sees, too").subscribe("dataCenter"));
+
+    for version in 1..=50 {
+        publish(&mut client, ECHO, version, &format!("10.0.0.{version}:80"));
+    }
+
+    let (text, rows) = top(node.addresses.meta);
+    assert_eq!(rows.len(), 3, "{text}");
+    assert_eq!((&*rows[0][0], &*rows[0][2]), (ECHO, "1"), "{text}");
+    assert_ne!(rows[0][1], "0", "{text}");
+    assert!(text.contains("standalone node"), "{text}");
+    eventually("who is gone follows nothing", || {
+        top(node.addresses.data).1[0][3] == "2"
+    });
 }
+on_one_and_two_cores!(the_service_that_changes_most_is_on_top_with_those_who_publish_and_follow_it);
 
 #[test]
 fn any_node_of_a_cluster_tells_what_changes_anywhere_and_how_busy_the_others_are() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all();
-    // The recent changes of a service do not move with its slot.
-    wait_until_settled(&nodes);
     let mut client = nodes[0].client();
     let mut other = nodes[1].client();
     other.register_ok(&Registration::new("shop", "sees").subscribe("global"));
@@ -101,11 +96,9 @@ fn a_silent_node_does_not_make_the_shell_wait() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let at = silent.local_addr().expect("it is bound");
     let completed = |line: &str, word: &str| {
-        let mut command = Command::new(binary());
-        command
-            .args(["--", line, word])
-            .env("ROLLCALL_COMPLETE", "bash");
-        let told = command.output().expect("it runs");
+        let told = Cli::new(["--", line, word])
+            .env("ROLLCALL_COMPLETE", "bash")
+            .output();
         assert!(told.status.success() && told.stderr.is_empty(), "{told:?}");
         String::from_utf8(told.stdout).expect("text")
     };
@@ -138,11 +131,7 @@ fn assert_plain(text: &str) {
 }
 
 fn rollcall(node: &Rollcall, words: &[&str]) -> Command {
-    let mut command = Command::new(binary());
-    command
-        .args(words)
-        .args(["--http", &node.addresses.session.to_string()]);
-    command
+    Cli::new(words).at(node.addresses.session).command()
 }
 
 /// A node on which one client has registered hostile names and values, and a very long value.
@@ -235,14 +224,14 @@ fn both_log_formats_escape_control_characters() {
     for format in ["human", "json"] {
         let (addresses, folder) = (Addresses::free(), tempfile::tempdir().expect("a folder"));
         let usual = Options::cores(1).command(&addresses, folder.path());
-        let mut command = Command::new(binary());
-        command.args(usual.get_args().map(|word| {
+        let words = usual.get_args().map(|word| {
             if word == "json" {
                 format.as_ref()
             } else {
                 word
             }
-        }));
+        });
+        let mut command = Cli::new(words).command();
         command.envs(
             usual
                 .get_envs()
@@ -254,12 +243,8 @@ fn both_log_formats_escape_control_characters() {
         let is_ready =
             log.any(|line| line.contains("INFO ready") || line.contains(r#""message":"ready""#));
 
-        let mut add_key = Command::new(binary());
-        add_key.args(["access", "add-key", "anonymous", "--publish", HOSTILE]);
-        let added = add_key
-            .args(["--http", &addresses.meta.to_string()])
-            .output();
-        let is_added = added.is_ok_and(|output| output.status.success());
+        let add_key = Cli::line("access add-key anonymous --publish").arg(HOSTILE);
+        let is_added = add_key.at(addresses.meta).result().is_ok();
         // The node writes its whole log before it exits.
         signal(node.id(), "TERM");
         let lines: Vec<_> = log.collect();

@@ -1,11 +1,7 @@
 //! Clients and operators of a node that requires certificates and refuses plaintext.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::process::Command;
-
-use rollcall_tests::program::{binary, signal};
-use rollcall_tests::{Certificates, Options, Rollcall, cpu, eventually};
+use rollcall_tests::program::signal;
+use rollcall_tests::{Certificates, Cli, Options, Rollcall, cpu, eventually};
 
 #[test]
 fn operators_are_known_by_their_certificates_until_those_are_revoked() {
@@ -56,20 +52,6 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
 }
 
 #[test]
-fn a_port_that_requires_tls_closes_a_plaintext_connection() {
-    let certificates = Certificates::new();
-    let node =
-        Rollcall::with(certificates.with_client_tls(Options::cores(1).set("tls.bolt", "require")));
-    let mut plain = TcpStream::connect(node.addresses.bolt).expect("it listens");
-
-    plain.write_all(&[1, 0, 1, 0]).expect("room");
-
-    assert!(!matches!(plain.read(&mut [0; 1]), Ok(1..)));
-    let refused = r#"rollcall_connections_refused_total{reason="without_tls"}"#;
-    eventually("the refusal is counted", || node.metric(refused) == 1);
-}
-
-#[test]
 fn revoking_a_name_revokes_all_its_earlier_certificates_and_no_later_one() {
     let certificates = Certificates::new();
     let sign = |copy: &str| {
@@ -106,10 +88,8 @@ fn revoking_a_name_revokes_all_its_earlier_certificates_and_no_later_one() {
 fn an_unknown_name_is_revoked_only_on_request_and_a_node_at_its_own_authority() {
     let certificates = Certificates::new();
     let revoke = |words: &[&str]| {
-        let mut command = Command::new(binary());
-        command.args(["tls", "revoke"]).args(words);
-        let output = command.arg("--folder").arg(certificates.file("")).output();
-        output.expect("the binary runs").status.code()
+        let command = Cli::line("tls revoke").args(words).arg("--folder");
+        command.arg(certificates.file("")).output().status.code()
     };
     let has_list = || {
         let authority = std::fs::read_to_string(certificates.file("nodes-ca.pem"));

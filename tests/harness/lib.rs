@@ -6,13 +6,16 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+pub mod addresses;
 pub mod browser;
 pub mod bystander;
+pub mod cli;
 pub mod client;
 pub mod cluster;
 pub mod cluster_checks;
 pub mod config;
 pub mod container;
+mod context;
 pub mod cpu;
 pub mod dns;
 pub mod drivers;
@@ -40,10 +43,12 @@ pub mod systemd;
 pub mod text;
 pub mod timing;
 pub mod tls;
+mod waiting;
 pub mod workload;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+pub use cli::Cli;
 pub use client::{ObservedList, SimClient};
 pub use cluster::Cluster;
 pub use drivers::{ClientKind, EVERY_CLIENT, EVERY_NACOS_CLIENT, ONE_OF_EACH};
@@ -55,6 +60,7 @@ pub use raw::{Acknowledge, RawClient};
 pub use relay::Relay;
 pub use text::Text;
 pub use tls::{Certificates, Tunnel};
+pub use waiting::{eventually, wait_for};
 
 /// How long a test waits for an expected event. A third-party client may take 10 s to reconnect
 /// after a restart, a node may take 30 s to get its share of the slots, and tests share a few
@@ -64,37 +70,21 @@ pub const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
 /// How long a test waits for a close or an exit that is due within seconds. Shorter than the default idle timeout, which would close any connection.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Generates two tests for each scenario, with one core and with two, because messages take
-/// different paths in each case.
+/// Generates two tests from a function that takes the number of cores, because messages take
+/// different paths with one core and with two.
 #[macro_export]
 macro_rules! on_one_and_two_cores {
-    ($($(#[$doc:meta])* fn $name:ident($cores:ident: usize) $body:block)+) => {$(
-        mod $name {
-            use super::*;
-
-            $(#[$doc])*
-            fn scenario($cores: usize) $body
-
+    ($scenario:ident) => {
+        mod $scenario {
             #[test]
             fn on_one_core() {
-                scenario(1);
+                super::$scenario(1);
             }
 
             #[test]
             fn on_two_cores() {
-                scenario(2);
+                super::$scenario(2);
             }
         }
-    )+};
-}
-
-/// Polls until a condition holds. Use it only for state that produces no event to wait for, such as
-/// a count on an admin page.
-pub fn eventually(what: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "never so: {what}");
-        // Pause, so that polling does not take the CPU from the process under test.
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    };
 }
