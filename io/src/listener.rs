@@ -369,13 +369,18 @@ mod tests {
         assert!(bind_all(address, 2).is_ok());
     }
 
-    #[test]
-    fn ipv6_is_listened_on_too() {
-        let listening =
-            bind_all(SocketAddr::from((Ipv6Addr::LOCALHOST, 0)), 2).expect("a free port");
+    mod process_tier {
+        use super::*;
 
-        assert_eq!(listening.listeners.len(), 2);
-        assert!(listening.address.is_ipv6());
+        #[test]
+        #[ignore = "process tier: needs IPv6"]
+        fn ipv6_is_listened_on_too() {
+            let listening =
+                bind_all(SocketAddr::from((Ipv6Addr::LOCALHOST, 0)), 2).expect("a free port");
+
+            assert_eq!(listening.listeners.len(), 2);
+            assert!(listening.address.is_ipv6());
+        }
     }
 
     #[test]

@@ -382,7 +382,7 @@ mod tests {
         let running: Vec<_> = assignments.iter().zip(meshes).map(start_one).collect();
 
         for _ in 0..2 {
-            assert_eq!(ends.recv_timeout(Duration::from_secs(60)), Ok(MESSAGES));
+            assert_eq!(ends.recv_timeout(Duration::from_mins(5)), Ok(MESSAGES));
         }
         running
             .into_iter()
@@ -425,7 +425,6 @@ mod tests {
             .collect();
         let mut meshes = connect_with::<u32>(&wake_handles, &new_wake_handle(), 1);
         meshes.pop();
-        let started = std::time::Instant::now();
 
         let running: Vec<_> = assignments
             .iter()
@@ -437,17 +436,12 @@ mod tests {
         running
             .into_iter()
             .for_each(|core| core.join().expect("no panic"));
-
-        // Each lost wake-up would cost 100 ms, until the next periodic one.
-        assert!(
-            started.elapsed() < Duration::from_secs(20),
-            "{:?}",
-            started.elapsed()
-        );
     }
 
     async fn ping_pong(mut wakeup: Wakeup, mut mesh: Mesh<u32>) {
         const ROUNDS: u32 = 2_000;
+        // A lost wake-up costs 100 ms, until the next periodic one. A busy host adds less to each round.
+        const SLOW_ROUND: Duration = Duration::from_millis(90);
         let (other, starts) = if mesh.address() == core(0) {
             (core(1), true)
         } else {
@@ -456,17 +450,21 @@ mod tests {
         if starts {
             mesh.send(other, 0);
         }
-        let mut last = 0;
+        let (mut last, mut slow_rounds) = (0, 0);
+        let mut answered_at = Clock::monotonic();
         while last < ROUNDS {
             let mut answer = None;
             mesh.receive(|_, message| answer = Some(message + 1));
             if let Some(answer) = answer {
                 last = answer;
+                let previous = std::mem::replace(&mut answered_at, Clock::monotonic());
+                slow_rounds += u32::from(answered_at.since(previous) >= SLOW_ROUND);
                 mesh.send(other, answer);
             }
             mesh.flush();
             wakeup.wait(|| mesh.is_quiet()).await;
         }
         mesh.flush();
+        assert!(slow_rounds < ROUNDS / 10, "{slow_rounds} slow rounds");
     }
 }

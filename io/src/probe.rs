@@ -139,6 +139,8 @@ pub fn probe() -> Result<HostCapabilities, IoUringError> {
 
 /// The runtime of this process. Without a call of [`select`], it is chosen as for one core.
 pub(crate) fn selected() -> RuntimeBackend {
+    #[cfg(test)]
+    tests::fit_runtime_to_limits();
     *SELECTED.get_or_init(|| runtime_of(try_io_uring(1).ok().as_ref()))
 }
 
@@ -207,7 +209,31 @@ fn io_uring_disabled() -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+
     use super::*;
+
+    /// glommio never drops the tasks of an executor that has ended, so the tests of this crate
+    /// together leave over 1,000 descriptors open. Raises the limit, or selects epoll if it stays too low.
+    pub(super) fn fit_runtime_to_limits() {
+        let mut limit = getrlimit(Resource::Nofile);
+        limit.current = limit.maximum;
+        setrlimit(Resource::Nofile, limit).expect("a process may raise its soft limit");
+        if limit.maximum.is_some_and(|files| files < 4_096) {
+            SELECTED.get_or_init(|| RuntimeBackend::Epoll);
+        }
+    }
+
+    mod process_tier {
+        use super::*;
+
+        /// Without it, the gate could run the default tier on epoll twice.
+        #[test]
+        #[ignore = "process tier: needs io_uring and 4,096 open files"]
+        fn the_unit_tests_run_on_io_uring() {
+            assert_ne!(selected(), RuntimeBackend::Epoll);
+        }
+    }
 
     #[test]
     fn a_host_that_runs_the_tests_runs_the_product() {

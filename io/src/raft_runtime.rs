@@ -221,10 +221,11 @@ mod tests {
     fn timers_and_tasks_beside_each_other_end_in_the_order_of_their_times() {
         let order = on_an_executor(|| async {
             let order = Rc::new(RefCell::new(Vec::new()));
-            let tasks = [30, 10, 20].map(|after| {
+            // Far apart, because the thread may be preempted between the starts of two timers.
+            let tasks = [3, 1, 2].map(|after| {
                 let seen = Rc::clone(&order);
                 ExecutorRuntime::spawn(async move {
-                    ExecutorRuntime::sleep(Duration::from_millis(after)).await;
+                    ExecutorRuntime::sleep(Duration::from_secs(after)).await;
                     seen.borrow_mut().push(after);
                 })
             });
@@ -234,7 +235,7 @@ mod tests {
             order.take()
         });
 
-        assert_eq!(order, [10, 20, 30]);
+        assert_eq!(order, [1, 2, 3]);
     }
 
     #[test]

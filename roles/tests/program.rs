@@ -66,8 +66,10 @@ fn a_bad_configuration_ends_with_64_and_a_line_per_fault() {
 
 #[test]
 fn check_config_prints_what_is_in_effect_and_hides_the_token() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let mut command = rollcall(&["check-config", "--cores", "3"]);
     command
+        .current_dir(folder.path())
         .args(check_config::FREE_PORTS)
         .env("ROLLCALL__ADMIN__TOKEN", "a-token-nobody-guesses")
         .env("ROLLCALL__SESSION__GRACE_MS", "7");

@@ -14,6 +14,9 @@ use socket2::{Domain, Socket, Type};
 use super::*;
 use crate::executor::{WakeHandle, run_control};
 
+/// A timer that a test lets expire, but that must outlast a delay of a thread.
+const SHORT_TIMER: Duration = Duration::from_secs(2);
+
 /// A server on a thread of its own.
 struct TestHttpServer {
     address: SocketAddr,
@@ -42,7 +45,7 @@ impl TestHttpServer {
                 }
                 let mut cut = 0;
                 for server in servers {
-                    cut += server.stop(Duration::from_millis(500)).await;
+                    cut += server.stop(SHORT_TIMER).await;
                 }
                 cut
             });
@@ -148,7 +151,8 @@ async fn echo(request: HttpRequest) -> HttpResponse {
         .expect("the first piece")
         .endless(),
         "/slow" => {
-            sleep(Duration::from_millis(50)).await;
+            // Longer than the interval at which a `quick` server checks its timeouts.
+            sleep(SHORT_TIMER / 3).await;
             HttpBody::whole("late")
         }
         "/never" => std::future::pending().await,
@@ -172,8 +176,8 @@ async fn echo(request: HttpRequest) -> HttpResponse {
 
 fn quick() -> HttpLimits {
     HttpLimits {
-        receive: Duration::from_millis(150),
-        idle: Duration::from_millis(300),
+        receive: SHORT_TIMER,
+        idle: 2 * SHORT_TIMER,
         ..HttpLimits::default()
     }
 }
@@ -355,7 +359,12 @@ fn a_slow_client_is_cut_in_every_phase() {
         b"GET /a HTTP/1.1\r\nhost: x\r\n\r\n",
     ];
 
-    let answers = phases.map(|started| server.exchange(started));
+    let streams = phases.map(|started| {
+        let mut stream = server.connect();
+        stream.write_all(started).expect("room in the socket");
+        stream
+    });
+    let answers = streams.map(|mut stream| read_all(&mut stream));
 
     assert_eq!(answers[0], "");
     for answer in &answers[1..3] {
@@ -391,9 +400,16 @@ fn get_from(server: &TestHttpServer, ip: [u8; 4], path: &str) -> String {
     read_all(&mut stream)
 }
 
-/// Whether the server has closed the connection. Discards unread responses.
 fn is_closed(stream: &mut TcpStream) -> bool {
-    let wait = Duration::from_millis(100);
+    closes_within(stream, SHORT_TIMER)
+}
+
+fn is_open(stream: &mut TcpStream) -> bool {
+    !closes_within(stream, Duration::from_millis(100))
+}
+
+/// Whether the server closes the connection in this time. Discards unread responses.
+fn closes_within(stream: &mut TcpStream, wait: Duration) -> bool {
     stream.set_read_timeout(Some(wait)).expect("a time-out");
     let mut unread = [0; 1 << 10];
     loop {
@@ -417,7 +433,7 @@ fn a_new_connection_evicts_the_longest_waiting() {
     started.write_all(b"GET /a HT").expect("room");
 
     let _third = idle_from(&server, [127, 0, 1, 4]);
-    assert!(is_closed(&mut mute) && !is_closed(&mut idle));
+    assert!(is_closed(&mut mute) && is_open(&mut idle));
     let _fourth = idle_from(&server, [127, 0, 1, 5]);
     assert!(is_closed(&mut idle));
 
@@ -440,7 +456,7 @@ fn an_address_at_its_limit_evicts_its_own_connection() {
     let mut third = idle_from(&server, [127, 0, 1, 1]);
 
     assert!(is_closed(&mut first));
-    assert!(!is_closed(&mut second) && !is_closed(&mut third) && !is_closed(&mut other));
+    assert!(is_open(&mut second) && is_open(&mut third) && is_open(&mut other));
 }
 
 #[test]

@@ -236,28 +236,32 @@ fn no_descriptor_is_left_behind(kind: TransportKind) {
     let server = TestNetServer::start(kind, 1, &ScriptedReply::Echo, &NetOptions::default());
     let before = open_sockets(server.address.port());
 
-    for round in 0..500 {
-        let mut client = server.connect();
-        match round % 3 {
-            0 => client.shutdown(Shutdown::Both).expect("an open socket"),
-            1 => client.write_all(&frame(b"hello")).expect("room"),
-            _ => client.write_all(&frame(b"hello")[..6]).expect("room"),
+    // In batches, so that a server that falls behind does not accept 500 connections at once.
+    for _ in 0..5 {
+        for round in 0..100 {
+            let mut client = server.connect();
+            match round % 3 {
+                0 => client.shutdown(Shutdown::Both).expect("an open socket"),
+                1 => client.write_all(&frame(b"hello")).expect("room"),
+                _ => client.write_all(&frame(b"hello")[..6]).expect("room"),
+            }
+        }
+        for _ in 0..100 {
+            server.closed();
         }
     }
 
-    for _ in 0..500 {
-        server.closed();
-    }
     server.wait_until(0, |net| net.connections() == 0);
     assert_eq!(open_sockets(server.address.port()), before);
 }
 
-/// Sockets with this local port that some process holds open.
+/// Sockets on this port of 127.0.0.1 that some process holds open.
 fn open_sockets(port: u16) -> usize {
     let table = std::fs::read_to_string("/proc/net/tcp").expect("a Linux host");
+    let local = format!("{:08X}:{port:04X}", u32::from_ne_bytes([127, 0, 0, 1]));
     let is_open = |line: &&str| {
         let fields: Vec<_> = line.split_whitespace().collect();
-        fields[1].ends_with(&format!(":{port:04X}")) && fields[9] != "0"
+        fields[1] == local && fields[9] != "0"
     };
     table.lines().skip(1).filter(is_open).count()
 }

@@ -17,6 +17,7 @@ over_both_transports!(
     more_senders_than_buffers_are_all_served,
     what_was_not_taken_is_offered_again_in_order,
     a_send_that_stops_midway_goes_on_through_shared_parts,
+    #[ignore = "process tier: needs more than 1,024 open files"]
     the_kernel_spreads_connections_over_the_cores,
     frames_before_the_end_of_the_peer_are_delivered,
     an_idle_connection_holds_no_partial_bytes,

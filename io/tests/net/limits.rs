@@ -9,6 +9,7 @@ use crate::over_both_transports;
 use crate::server::{SHORT_TIMER, ScriptedReply, Seen, TestNetServer, frame, receive};
 
 over_both_transports!(
+    #[ignore = "process tier: needs IPv6"]
     an_ipv4_client_of_a_listener_for_both_has_an_ipv4_address,
     a_reader_that_takes_nothing_is_bounded_and_cut,
     a_reader_that_owes_too_much_is_cut,

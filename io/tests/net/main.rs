@@ -7,14 +7,22 @@ mod server;
 mod stall;
 mod tls;
 
-/// Makes two tests of each function: over the ring and over plain sockets.
+/// Makes two tests of each function: over the ring and over plain sockets. An attribute applies to the second.
 macro_rules! over_both_transports {
-    ($($name:ident),* $(,)?) => {
+    ($($(#[$plain:meta])* $name:ident),* $(,)?) => {
         mod ring {
-            $(#[test] fn $name() { super::$name(rollcall_io::net::TransportKind::Ring); })*
+            $(
+                #[test]
+                #[ignore = "process tier: needs io_uring"]
+                fn $name() { super::$name(rollcall_io::net::TransportKind::Ring); }
+            )*
         }
         mod plain {
-            $(#[test] fn $name() { super::$name(rollcall_io::net::TransportKind::Plain); })*
+            $(
+                #[test]
+                $(#[$plain])*
+                fn $name() { super::$name(rollcall_io::net::TransportKind::Plain); }
+            )*
         }
     };
 }

@@ -36,8 +36,12 @@ async fn lead_round() {
     ROUND.set(Arc::downgrade(&round));
     let end = Instant::now() + limits::CLIENT_ACK_DELAY_MAX;
     let (mut waiting, mut quiet_turns) = (0, 0);
-    while quiet_turns < YIELDS_MIN + waiting && Instant::now() < end {
+    while quiet_turns < YIELDS_MIN + waiting {
         yield_now().await;
+        // Checked after the yield, so that the subscribers run first even if the thread was preempted.
+        if Instant::now() >= end {
+            return;
+        }
         let before = std::mem::replace(&mut waiting, round.receiver_count());
         quiet_turns = if waiting > before { 0 } else { quiet_turns + 1 };
     }
