@@ -8,7 +8,8 @@ install_packages() {
     echo "$0: install these packages first: $*" >&2
     return 69
   fi
-  apt-get update --quiet=2
+  if [ -z "${has_package_lists-}" ]; then apt-get update --quiet=2; fi
+  has_package_lists=1
   DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends "$@"
 }
 
