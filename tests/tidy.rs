@@ -42,6 +42,7 @@ const IMPORTS: [(&str, &[&str]); 4] = [
 ];
 /// The only way to keep a unit test out of the default tier. A feature would compile its crate, and the server, a second time.
 const SYSTEM_TIER: &str = r#"#[ignore = "system tier: "#;
+const PROCESS_TIER: &str = r#"#[ignore = "process tier: "#;
 const CODE_MAP: &str = "docs/architecture/code-map.md";
 const FUNCTION_LINES_MAX: usize = 70;
 const FILE_LINES_MAX: usize = 700;
@@ -177,24 +178,31 @@ fn only_the_runtime_module_names_a_runtime() {
 }
 
 #[test]
-fn every_ignored_test_runs_in_the_system_tier() {
+fn every_ignored_test_runs_in_the_gate() {
     let mut faults = Vec::new();
     for source in rust_sources() {
         let is_unit_test = source.is_in(&["core/src/", "io/src/", "roles/src/"]);
         let ignored = source.lines().filter(|(_, line)| line.contains("#[ignore"));
         for (number, line) in ignored {
-            if !(is_unit_test && line.trim_start().starts_with(SYSTEM_TIER)) {
+            let is_in_process_tier = line.trim_start().starts_with(PROCESS_TIER)
+                && (source.is_in(&["io/tests/net/"])
+                    || is_unit_test && source.text.contains("mod process_tier"));
+            if !(is_in_process_tier || is_unit_test && line.trim_start().starts_with(SYSTEM_TIER)) {
                 faults.push(format!(
-                    "{}:{number}: only a unit test may be ignored, with {SYSTEM_TIER}...\"]",
+                    "{}:{number}: no tier runs this ignored test: see docs/architecture/testing.md",
                     source.path
                 ));
             }
         }
     }
 
-    assert!(
-        read(".ci/run").contains("cargo test --workspace --lib \"${keep_going[@]}\" -- --ignored")
-    );
+    for call in [
+        r#"--lib "${keep_going[@]}" -- --ignored process_tier"#,
+        r#"--lib "${keep_going[@]}" -- --ignored --skip process_tier"#,
+        "--test net -- --ignored",
+    ] {
+        assert!(read(".ci/run").contains(call), ".ci/run lacks `{call}`");
+    }
     tidy(faults);
 }
 
