@@ -178,7 +178,7 @@ fn recovery_from_a_power_loss_resumes_after_an_early_shutdown() {
 
 #[test]
 fn scripts_produce_their_recorded_traces() {
-    let scripts = concat!(env!("CARGO_MANIFEST_DIR"), "/sim/scripts");
+    let scripts = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts");
     let mut paths: Vec<_> = std::fs::read_dir(scripts)
         .expect("the scripts")
         .map(|entry| entry.expect("an entry").path())
@@ -379,6 +379,16 @@ fn the_restart_of_a_node_without_clients_pushes_nothing() {
 }
 
 #[test]
+fn a_restart_on_overloaded_hosts_copies_each_publisher_once() {
+    let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(100);
+    let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(0);
+    let failures: Vec<_> = (first..first + count)
+        .filter_map(|seed| owners::run_overloaded_restart(seed).err())
+        .collect();
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
 fn a_restart_is_silent_only_with_kept_versions_and_resumed_replicas() {
     let has_all_slots = |it: Scenario| it.nodes == usize::from(it.copies);
     let is_fit = |it: Scenario| owners::is_fit_for_restarts(it) && has_all_slots(it);
@@ -489,9 +499,7 @@ fn may_need(rule: OmittedRule, world: Scenario) -> bool {
         OmittedRule::FollowedAgain => world.has_remote_center,
         OmittedRule::PreviousReplicasFirst => world.has_storms && world.outage.is_none(),
         OmittedRule::UnsyncedJournalsCount => world.has_disk_faults,
-        OmittedRule::PreviousReplicasQueried => {
-            (world.has_storms || world.has_late_storms) && world.outage.is_none()
-        }
+        OmittedRule::PreviousReplicasQueried => world.has_late_storms && world.outage.is_none(),
         _ => world.nodes > 1 && world.outage.is_none(),
     }
 }
@@ -530,8 +538,13 @@ fn is_found(bug: PlantedBug) {
     } else {
         &SIZES[1..]
     };
-    // Some bugs show in only one world of a hundred.
-    let seeds = SEEDS.into_iter().chain(1_000..1_200);
+    // These bugs show in only one world of fifty, so the search starts at a known seed.
+    let known = match bug {
+        PlantedBug::ChannelReordersCloseAndRegister => Some(1_004),
+        PlantedBug::OldAcknowledgementCounts => Some(1_006),
+        _ => None,
+    };
+    let seeds = known.into_iter().chain(SEEDS).chain(1_000..1_200);
     let mut runs = seeds.flat_map(|seed| sizes.iter().map(move |&size| (seed, size)));
     let found = runs.find_map(|(seed, size)| run(seed, size, Some(bug)).err());
     println!("{bug:?}: {}", found.as_deref().unwrap_or("not found"));
@@ -550,39 +563,39 @@ macro_rules! omitted {
 }
 
 omitted! {
-    replica_first: ReplicaFirst at 93,
+    replica_first: ReplicaFirst at 107,
     declared_by_all: ResyncedByAll at 2,
-    interest_again: InterestAgain at 2,
-    declare_again: ResyncAgain at 5,
+    interest_again: InterestAgain at 4,
+    declare_again: ResyncAgain at 2,
     one_stream: OneStream at 2,
     fenced_by_counter: FencedByEpoch at 20,
-    copied_again: ReplicatedAgain at 2,
+    copied_again: ReplicatedAgain at 34,
     told_again: ResentAfterLink at 5,
-    level_only: InSyncOnly at 180,
-    declared_anew: SessionRejoins at 11,
+    level_only: InSyncOnly at 199,
+    declared_anew: SessionRejoins at 30,
     keepers_first: PreviousReplicasFirst at 53,
-    unsynced_journals_count: UnsyncedJournalsCount at 1392,
-    keepers_asked: PreviousReplicasQueried at 38,
-    shown_declared: CachedListsResynced at 82,
-    removed_declared: RemovalsResynced at 772,
-    sessions_fenced_by_life: SessionsFencedByIncarnation at 1_032,
-    former_owner_silent: FormerOwnerSilent at 242,
-    numbered_anew: NewIncarnation at 15,
-    whole_alone: OnlyFirstReplicaIsWhole at 82,
-    grace_of_the_dead: GraceForDeadSessions at 27,
-    taken_back_at_once: UnregisteredAtOnce at 13,
+    unsynced_journals_count: UnsyncedJournalsCount at 2568,
+    keepers_asked: PreviousReplicasQueried at 9638,
+    shown_declared: CachedListsResynced at 24,
+    removed_declared: RemovalsResynced at 666,
+    sessions_fenced_by_life: SessionsFencedByIncarnation at 142,
+    former_owner_silent: FormerOwnerSilent at 151,
+    numbered_anew: NewIncarnation at 11,
+    whole_alone: OnlyFirstReplicaIsWhole at 4,
+    grace_of_the_dead: GraceForDeadSessions at 8,
+    taken_back_at_once: UnregisteredAtOnce at 4,
     claims_held: ClaimsHeld at 2,
     followed_again: FollowedAgain at 11,
     cores_probed: CoresProbed at 64,
-    links_probed: LinksProbed at 9,
+    links_probed: LinksProbed at 1,
     follows_over_links: FollowsOverLinks at 37,
     clients_moved: ClientsMoved at 16,
-    degraded_mode: DegradedMode at 23,
+    degraded_mode: DegradedMode at 54,
     success_awaits_owner: SuccessAwaitsOwner at 16,
     foreign_cluster_reported: ForeignClusterReported at 19,
-    copies_recorded: CopiesRecorded at 19,
-    resumed_at_same_point: ResumedAtSamePoint at 411,
-    leaves_last: LeavesLast at 236,
+    copies_recorded: CopiesRecorded at 11,
+    resumed_at_same_point: ResumedAtSamePoint at 661,
+    leaves_last: LeavesLast at 174,
 }
 
 macro_rules! planted {

@@ -148,6 +148,11 @@ impl ModelLog {
         Ref::map(self.0.borrow(), |log| &log.newest)
     }
 
+    /// The number of committed commands, including those that changed nothing.
+    pub(crate) fn commit_count(&self) -> u64 {
+        self.0.borrow().last()
+    }
+
     fn commit_and(
         &self,
         answer: impl FnOnce(LogIndex, ProposalId, CommandResult) -> ProposalAnswer,

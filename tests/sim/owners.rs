@@ -12,6 +12,7 @@ mod clients;
 mod control;
 mod faults;
 mod followers;
+mod founding;
 mod invariants;
 mod journals;
 mod links;
@@ -45,7 +46,7 @@ use nodes::ClusterWorld;
 
 pub(crate) use omissions::OmittedRule;
 pub(crate) use power_losses::{is_fit_for_power_losses, run_power_losses};
-pub(crate) use restarts::{is_fit_for_restarts, run_restarts};
+pub(crate) use restarts::{is_fit_for_restarts, run_overloaded_restart, run_restarts};
 pub(crate) use scenario::{OutageKind, Scenario};
 
 const TICK: Duration = Duration::from_millis(10);

@@ -3,7 +3,7 @@
 //! may the removal of a thief's key disturb anybody else.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AccessKeys, AdminRole, Pattern};
@@ -70,8 +70,10 @@ fn removal_of_thief_key() -> Event {
 impl SimWorld {
     /// The owner of regular registrations. `None` if the planted bug disables ownership.
     pub(crate) fn owner_of_clients(&self) -> Option<RegistrationOwner> {
-        (!self.is_planted(PlantedBug::AnybodyUnregisters))
-            .then(|| RegistrationOwner::new(HONEST, Some(1)))
+        // Each owner costs a SHA-256.
+        static OWNER: LazyLock<RegistrationOwner> =
+            LazyLock::new(|| RegistrationOwner::new(HONEST, Some(1)));
+        (!self.is_planted(PlantedBug::AnybodyUnregisters)).then(|| *OWNER)
     }
 
     /// Now and then makes one client unregister the publisher of another, with a version above all

@@ -27,6 +27,7 @@ use rollcall_core::meta::config::{
     ConfigPart, ConfigRefusal,
 };
 use rollcall_core::meta::membership::{HealthReport, HealthSummary};
+use rollcall_core::meta::planner::NodeCondition;
 use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
 use rollcall_core::model::names::{NodeId, RegisterId};
 use serde::de::DeserializeOwned;
@@ -199,6 +200,7 @@ fn added_in(protocol: u8) -> Json {
         3 => json!({ "links": leases() }),
         4 => json!({ "commands": commands(), "snapshot": snapshot(Some(config_write())) }),
         5 => json!({ "links": links() }),
+        6 => json!({ "links": Layouts::new().with::<NodeCondition>().listed() }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

@@ -14,10 +14,12 @@ use crate::limits;
 use crate::model::names::{CoreId, DataInfoId, mix};
 
 pub mod assigner;
+mod batch;
 mod change;
 pub mod plan;
 mod table;
 
+pub use batch::{BatchLimits, StoredAmount};
 pub use change::{InSyncReport, OwnerReport, TableChange, TakeoverReport};
 pub use table::{
     Completeness, Epoch, InvalidSlotTable, NodeState, PreviousReplica, SessionNode, SlotFollower,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::cluster::slots::StoredAmount;
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::memory;
@@ -97,6 +98,14 @@ impl Data {
         counts.datums = self.state.datums.len() as u64;
         counts.stored_publishers = self.state.stored.count as u64;
         counts.awaiting_publishers = self.awaited_count() as u64;
+    }
+
+    /// How much this shard stores.
+    pub fn stored_amount(&self) -> StoredAmount {
+        StoredAmount {
+            services: self.state.datums.len() as u64,
+            publishers: self.state.stored.count as u64,
+        }
     }
 
     /// Refreshes the gauges, and returns all metrics.

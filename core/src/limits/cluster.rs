@@ -5,11 +5,14 @@ use std::time::Duration;
 /// Number of slots in a cluster; a power of two. Enough to spread evenly over hundreds of cores,
 /// and few enough for the slot table to fit in one message.
 pub const SLOTS: u16 = 1 << 14;
-/// Maximum number of slots being transferred to one node at a time. Their data sits in its queues,
-/// and a failure during the transfer has to wait for them.
+/// A slot counts as full with one service or this many publishers. Emptier slots move in larger
+/// batches.
+pub const FULL_SLOT_PUBLISHERS: u64 = 16;
+/// Maximum number of full slots being transferred to one node at a time. Their data sits in its
+/// queues, and a failure during the transfer has to wait for them.
 pub const SLOT_TRANSFERS_MAX: usize = 512;
-/// Maximum number of slots being handed over to one node at a time. All sessions resync these slots
-/// with the new owner at once.
+/// Maximum number of full slots being handed over to one node at a time. All sessions resync these
+/// slots with the new owner at once.
 pub const SLOT_HANDOFFS_MAX: usize = 128;
 /// Maximum number of slots per turn from which a core clears data that it does not need, so that
 /// the pause stays short.
@@ -21,8 +24,12 @@ pub const REPORT_RETRY: Duration = Duration::from_millis(500);
 /// Minimum interval between proposed plans or reports; anything sooner joins the next one. Every
 /// node scans each new slot table in full.
 pub const TABLE_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// Maximum number of owner reports proposed as one change.
-pub const REPORTS_PER_CHANGE_MAX: usize = 1_024;
+/// Maximum number of owner reports proposed as one change: one for each slot.
+pub const REPORTS_PER_CHANGE_MAX: usize = SLOTS as usize;
+/// An owner's reports stop waiting for the rest of their batch when none has arrived for this long.
+pub const REPORT_BATCH_GAP_MAX: Duration = Duration::from_millis(500);
+/// The longest that a report waits for the rest of its batch.
+pub const REPORT_BATCH_DELAY_MAX: Duration = Duration::from_secs(3);
 /// How long a node may be down before its replicas are rebuilt on other nodes, for slots that at
 /// least two nodes still have.
 pub const REFILL_AFTER: Duration = Duration::from_secs(600);
@@ -59,8 +66,8 @@ pub const SLOT_SNAPSHOTS_IN_FLIGHT_BYTES: usize = 64 << 10;
 pub const SLOT_SNAPSHOT_BYTES_PER_SECOND: u64 = 1 << 20;
 /// A slot snapshot that has not arrived after this long stops delaying the others.
 pub const SLOT_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The size charged for an empty slot snapshot.
-pub const SLOT_SNAPSHOT_BYTES_MIN: usize = 512;
+/// The size charged for an empty slot snapshot. It counts as in flight, but is not paced.
+pub const SLOT_SNAPSHOT_BYTES_MIN: usize = 128;
 /// The size charged for each entry of a slot snapshot, in addition to its published strings.
 pub const SLOT_SNAPSHOT_ENTRY_BYTES: usize = 256;
 /// Maximum number of entries in one part of a slot snapshot.

@@ -86,7 +86,12 @@ pub const FOUNDER_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a leader waits for the reports of all meta nodes before it names the first data node.
 /// A node that reports later discards the lists that it restored.
 pub const FOUNDER_REPORTS_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a leader waits for those reports before it records the cluster-wide settings.
+/// How long the first slot moves of a new cluster wait for the nodes that are still joining.
+pub const FOUNDING_JOINS_TIMEOUT: Duration = Duration::from_secs(4);
+/// The longest that a node stays unready while a new cluster copies data. The clients of restored
+/// publishers must get through a load balancer well within their grace period.
+pub const FOUNDING_COPY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a leader waits for the meta nodes' reports before it records the cluster-wide settings.
 pub const SETTING_REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long all nodes must agree on a new value before a cluster-wide setting changes.
 pub const SETTING_CHANGE_DELAY: Duration = Duration::from_secs(2);

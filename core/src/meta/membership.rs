@@ -10,6 +10,7 @@ mod cores;
 mod departures;
 mod evacuation;
 mod event;
+mod founding;
 mod health;
 mod import;
 mod leader;
@@ -147,7 +148,7 @@ impl Membership {
             lifecycle: Lifecycle::default(),
             time_scale: time_scale::ScaleHandover::new(&options.standalone_settings),
             import: SettingsImport::new(options.standalone_settings),
-            slots: SlotDriver::default(),
+            slots: SlotDriver::new(options.meta_nodes),
             health: Health::new(me.weight),
             reporter: Reporter::new(options.restored_publishers),
             evacuation: Evacuation::default(),
@@ -242,6 +243,11 @@ impl Membership {
     /// joined. A rolling update may then stop the next node.
     pub fn has_been_replicated(&self) -> bool {
         self.slots.has_been_replicated()
+    }
+
+    /// Whether the node is unready until its new cluster is replicated, and has no fault.
+    pub fn is_founding(&self) -> bool {
+        self.slots.awaits_first_replicas() && self.problem().is_some_and(Problem::is_routine)
     }
 
     /// Whether the slot table has been unchanged for so long that any handoff in it is stuck.
@@ -409,6 +415,10 @@ impl Machine for Membership {
             Event::CoreProbed { core, links } => {
                 is_news = self.health.on_probed(time, core, &links)
             }
+            Event::CoreStores(core, amount) => {
+                self.reporter.set_stored(core, amount);
+                is_news = false;
+            }
             Event::Owner(report) => self.slots.add_report(report),
             Event::Status(status) => is_news = self.health.set_status(status),
             Event::Stop => self.lifecycle.begin_stop(),
@@ -452,8 +462,9 @@ impl Machine for Membership {
             out,
         };
         self.lifecycle.sync(turn);
-        self.slots
-            .update(turn, self.lifecycle.phase(), self.lifecycle.is_in_sync());
+        self.slots.update(turn, &self.lifecycle, &self.reporter);
+        self.health
+            .set_awaits_replicas(self.slots.awaits_first_replicas());
         self.health.check(turn, self.slots.is_installed());
         let has_scale = self.time_scale.advance(turn);
         let may_join = self.import.advance(turn)
@@ -474,7 +485,7 @@ impl Machine for Membership {
             let summary = self.leader.lead(turn, term, &self.health, &self.departures);
             self.is_dirty = self.reporter.on_summary(time, summary);
             self.departures.store(turn, voters);
-            self.slots.plan(turn);
+            self.slots.plan(turn, &self.leader.board);
         } else {
             self.leader.step_down(turn);
         }

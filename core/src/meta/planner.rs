@@ -6,12 +6,23 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::cluster::slots::assigner::NodeZones;
 use crate::cluster::slots::plan::{self, Refill};
-use crate::cluster::slots::{SlotTable, TableChange, TableVersion};
+use crate::cluster::slots::{BatchLimits, SlotTable, StoredAmount, TableChange, TableVersion};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{Incarnation, NodeId};
+
+/// What a node reports about itself for the planner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeCondition {
+    /// How much it stores.
+    pub stored: StoredAmount,
+    /// Whether its data links with all members have come up.
+    pub is_linked: bool,
+}
 
 /// The last plan and the missing nodes.
 #[derive(Debug, Default)]
@@ -22,6 +33,7 @@ pub struct Planner {
     same_since: Instant,
     lost: BTreeMap<NodeId, Instant>,
     zones: NodeZones,
+    conditions: BTreeMap<NodeId, NodeCondition>,
     has_stopping_node: bool,
     last: Option<LastPlan>,
 }
@@ -60,6 +72,14 @@ impl Planner {
         self.zones = zones;
     }
 
+    /// Sets what the members have reported.
+    pub fn set_conditions(&mut self, conditions: BTreeMap<NodeId, NodeCondition>) {
+        if unlinked(&conditions).ne(unlinked(&self.conditions)) {
+            self.last = None;
+        }
+        self.conditions = conditions;
+    }
+
     /// Sets whether a data node is in an orderly stop.
     pub fn set_has_stopping_node(&mut self, has_stopping_node: bool) {
         self.has_stopping_node = has_stopping_node;
@@ -89,10 +109,12 @@ impl Planner {
         if is_planned {
             return Vec::new();
         }
-        let mut changes = plan::next(table, &self.zones, replicas, refill);
+        let batch = BatchLimits::of(table, |node| Some(self.conditions.get(&node)?.stored));
+        let mut changes = plan::next_within(batch, table, &self.zones, replicas, refill);
         if changes.is_empty() && is_stable {
             changes.extend(plan::settled(table));
         }
+        changes.retain_mut(|change| self.keep_linked_handoffs(table, change));
         self.last = Some(LastPlan {
             table_version: table.version(),
             refill,
@@ -109,6 +131,17 @@ impl Planner {
         self.lost.remove(&node);
     }
 
+    /// A node gets no slot before its links work: some sessions would not reach the slot, and would
+    /// send their publishers again later. Returns whether anything is left of the change.
+    fn keep_linked_handoffs(&self, table: &SlotTable, change: &mut TableChange) -> bool {
+        let TableChange::Move(slots) = change else {
+            return true;
+        };
+        let is_linked = |node| self.conditions.get(&node).is_none_or(|it| it.is_linked);
+        slots.retain(|&slot| table.row(slot).first_replica.is_some_and(is_linked));
+        !slots.is_empty()
+    }
+
     fn refill(&mut self, now: Instant) -> Refill {
         self.lost
             .retain(|_, since| now.since(*since) < limits::REFILL_AFTER);
@@ -120,6 +153,11 @@ impl Planner {
             Refill::Last
         }
     }
+}
+
+fn unlinked(conditions: &BTreeMap<NodeId, NodeCondition>) -> impl Iterator<Item = NodeId> {
+    let unlinked = conditions.iter().filter(|(_, it)| !it.is_linked);
+    unlinked.map(|(&node, _)| node)
 }
 
 #[cfg(test)]
@@ -235,6 +273,30 @@ mod tests {
             matches!(planned[..], [TableChange::Settled(_)]),
             "{planned:?}"
         );
+    }
+
+    #[test]
+    fn a_node_takes_over_slots_as_soon_as_its_links_work() {
+        let row = crate::cluster::slots::SlotRow {
+            first_replica: Some(NodeId(2)),
+            ..crate::cluster::slots::SlotRow::owned_by(NodeId(1))
+        };
+        let table = SlotTable::new(
+            TableVersion::default(),
+            vec![node(1), node(2)],
+            Vec::new(),
+            vec![row; 2],
+        );
+        let mut planner = Planner::default();
+
+        let [unlinked, linked] = [false, true].map(|is_linked| {
+            let stored = StoredAmount::default();
+            planner.set_conditions([(NodeId(2), NodeCondition { stored, is_linked })].into());
+            planner.next(START, &table, 2, false)
+        });
+
+        assert_eq!(unlinked, []);
+        assert!(matches!(linked[..], [TableChange::Move(_)]), "{linked:?}");
     }
 
     #[test]

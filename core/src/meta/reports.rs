@@ -1,7 +1,8 @@
 //! The reports from this node's slot owners to meta, resent until a slot table reflects them or
 //! makes them obsolete.
 //!
-//! An owner reports only once, and a proposal can be lost with its leader.
+//! An owner reports only once, and a proposal can be lost with its leader. The reports about one
+//! batch of slots wait for each other, so that a slow host needs no more Raft writes than a fast one.
 
 use std::collections::BTreeMap;
 
@@ -11,65 +12,116 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::NodeId;
 
-/// The reports that no table reflects yet. Bounded by the slots, since only the latest report for
-/// each is stored.
+/// The reports that no table reflects yet.
 #[derive(Debug, Default)]
 pub struct PendingReports {
-    complete: BTreeMap<Slot, TakeoverReport>,
-    in_sync: BTreeMap<Slot, InSyncReport>,
-    /// When all reports were last proposed, or `None` if some never were.
-    proposed_at: Option<Instant>,
+    complete: ReportBatch<TakeoverReport>,
+    in_sync: ReportBatch<InSyncReport>,
+}
+
+/// The reports of one kind. Bounded by the slots.
+#[derive(Debug)]
+struct ReportBatch<R> {
+    /// The reports that the latest table is waiting for.
+    expected: BTreeMap<Slot, R>,
+    /// Those of them that the owners have made.
+    received: BTreeMap<Slot, R>,
+    /// A report has arrived since the last call of `due`.
+    has_news: bool,
+    /// When the first and the last report arrived that has not been proposed yet.
+    arrivals: Option<(Instant, Instant)>,
+    proposed_at: Instant,
 }
 
 impl PendingReports {
-    /// Adds an owner's report.
+    /// Adds an owner's report, unless the latest table has no use for it.
     pub fn add(&mut self, report: OwnerReport) {
         match report {
-            OwnerReport::Complete(complete) => {
-                self.complete.insert(complete.slot, complete);
-            }
-            OwnerReport::InSync(in_sync) => {
-                self.in_sync.insert(in_sync.slot, in_sync);
-            }
+            OwnerReport::Complete(report) => self.complete.add(report.slot, report),
+            OwnerReport::InSync(report) => self.in_sync.add(report.slot, report),
         }
-        self.proposed_at = None;
     }
 
-    /// Discards the reports that this table reflects or makes obsolete.
+    /// Discards the reports that this table reflects or makes obsolete. Call it before the owners get
+    /// the table.
     pub fn on_table(&mut self, table: &SlotTable, me: NodeId) {
-        self.complete.retain(|&slot, report| {
-            let row = table.find_row(slot);
-            row.is_some_and(|row| row.owner == me && row.epoch == report.epoch && !row.is_complete)
-        });
-        self.in_sync.retain(|&slot, report| {
-            let Some(row) = table.find_row(slot) else {
-                return false;
-            };
-            let learner = row.learner();
-            let is_there = learner.is_some_and(|it| {
-                let incarnation = table.node(it.node).map(|node| node.incarnation);
-                (it.node, it.since) == (report.learner, report.since)
-                    && incarnation == Some(report.incarnation)
+        let owned = || table.rows().filter(|(_, row)| row.owner == me);
+        let complete = owned()
+            .filter(|(_, row)| !row.is_complete)
+            .map(|(slot, row)| {
+                let epoch = row.epoch;
+                (slot, TakeoverReport { slot, epoch })
             });
-            row.owner == me && row.epoch == report.epoch && is_there
+        let in_sync = owned().filter_map(|(slot, row)| {
+            let learner = row.learner()?;
+            let report = InSyncReport {
+                slot,
+                epoch: row.epoch,
+                learner: learner.node,
+                incarnation: table.node(learner.node)?.incarnation,
+                since: learner.since,
+            };
+            Some((slot, report))
         });
+        self.complete.set_expected(complete.collect());
+        self.in_sync.set_expected(in_sync.collect());
     }
 
     /// Returns the changes to propose, if any are due.
     pub fn due(&mut self, now: Instant) -> Vec<TableChange> {
-        let is_proposed = |at: Instant| now.since(at) < limits::REPORT_RETRY;
-        if self.proposed_at.is_some_and(is_proposed) {
-            return Vec::new();
-        }
-        self.proposed_at = Some(now);
-        let complete: Vec<_> = self.complete.values().copied().collect();
-        let in_sync: Vec<_> = self.in_sync.values().copied().collect();
+        let (complete, in_sync) = (self.complete.due(now), self.in_sync.due(now));
         let complete = complete.chunks(limits::REPORTS_PER_CHANGE_MAX);
         let in_sync = in_sync.chunks(limits::REPORTS_PER_CHANGE_MAX);
         let complete = complete.map(|some| TableChange::Complete(some.into()));
         complete
             .chain(in_sync.map(|some| TableChange::InSync(some.into())))
             .collect()
+    }
+}
+
+impl<R> Default for ReportBatch<R> {
+    fn default() -> Self {
+        Self {
+            expected: BTreeMap::new(),
+            received: BTreeMap::new(),
+            has_news: false,
+            arrivals: None,
+            proposed_at: Instant::default(),
+        }
+    }
+}
+
+impl<R: Copy + PartialEq> ReportBatch<R> {
+    fn add(&mut self, slot: Slot, report: R) {
+        if self.expected.get(&slot) == Some(&report) {
+            self.received.insert(slot, report);
+            self.has_news = true;
+        }
+    }
+
+    fn set_expected(&mut self, expected: BTreeMap<Slot, R>) {
+        self.received
+            .retain(|slot, report| expected.get(slot) == Some(report));
+        self.expected = expected;
+    }
+
+    fn due(&mut self, now: Instant) -> Vec<R> {
+        if std::mem::take(&mut self.has_news) {
+            self.arrivals.get_or_insert((now, now)).1 = now;
+        }
+        let is_due = match self.arrivals {
+            Some((first, last)) => {
+                self.received.len() == self.expected.len()
+                    || now.since(last) >= limits::REPORT_BATCH_GAP_MAX
+                    || now.since(first) >= limits::REPORT_BATCH_DELAY_MAX
+            }
+            None => now.since(self.proposed_at) >= limits::REPORT_RETRY,
+        };
+        if !is_due {
+            return Vec::new();
+        }
+        (self.arrivals, self.proposed_at) = (None, now);
+        self.received.values().copied().collect()
     }
 }
 
@@ -86,7 +138,32 @@ mod tests {
     const LEARNER: NodeId = NodeId(2);
     const START: Instant = Instant(1_000_000_000);
 
+    /// A table whose second slot has this row.
     fn table(row: SlotRow) -> SlotTable {
+        table_of(vec![SlotRow::owned_by(ME), row])
+    }
+
+    fn waiting_for(table: &SlotTable) -> PendingReports {
+        let mut reports = PendingReports::default();
+        reports.on_table(table, ME);
+        reports
+    }
+
+    fn add_complete(reports: &mut PendingReports, slot: u16) {
+        let slot = Slot(slot);
+        reports.add(OwnerReport::Complete(TakeoverReport { slot, ..complete() }));
+    }
+
+    fn due_lengths(reports: &mut PendingReports, after_ms: u64) -> Vec<usize> {
+        let changes = reports.due(START + Duration::from_millis(after_ms));
+        let lengths = changes.into_iter().map(|change| match change {
+            TableChange::Complete(some) => some.len(),
+            other => panic!("{other:?}"),
+        });
+        lengths.collect()
+    }
+
+    fn table_of(rows: Vec<SlotRow>) -> SlotTable {
         let nodes = [ME, LEARNER].map(|id| SlotTableNode {
             id,
             incarnation: Incarnation(id.0),
@@ -95,7 +172,6 @@ mod tests {
             state: NodeState::Working,
             has_previous_data: true,
         });
-        let rows = vec![row; 2];
         SlotTable::new(TableVersion::default(), nodes.into(), Vec::new(), rows)
     }
 
@@ -135,7 +211,7 @@ mod tests {
 
     #[test]
     fn a_report_is_proposed_until_a_table_reflects_it() {
-        let mut reports = PendingReports::default();
+        let mut reports = waiting_for(&table(incomplete()));
         reports.add(OwnerReport::Complete(complete()));
         let expected = [TableChange::Complete(vec![complete()])];
 
@@ -161,7 +237,7 @@ mod tests {
             },
         ];
         for row in rows {
-            let mut reports = PendingReports::default();
+            let mut reports = waiting_for(&table(incomplete()));
             reports.add(OwnerReport::Complete(complete()));
 
             reports.on_table(&table(row), ME);
@@ -173,7 +249,7 @@ mod tests {
     #[test]
     fn an_in_sync_report_needs_the_learners_current_incarnation() {
         for (incarnation, is_proposed) in [(LEARNER.0, true), (7, false)] {
-            let mut reports = PendingReports::default();
+            let mut reports = waiting_for(&table(learning()));
             reports.add(OwnerReport::InSync(in_sync(incarnation)));
 
             reports.on_table(&table(learning()), ME);
@@ -184,25 +260,45 @@ mod tests {
 
     #[test]
     fn many_reports_go_in_changes_of_a_bounded_length() {
-        let mut reports = PendingReports::default();
-        let most = u16::try_from(limits::REPORTS_PER_CHANGE_MAX).expect("few");
-        for slot in 0..=most {
-            let slot = Slot(slot);
-            reports.add(OwnerReport::Complete(TakeoverReport { slot, ..complete() }));
-        }
+        let most = limits::REPORTS_PER_CHANGE_MAX;
+        let mut reports = waiting_for(&table_of(vec![incomplete(); 2 * most]));
 
-        let lengths = reports.due(START).into_iter().map(|change| match change {
-            TableChange::Complete(some) => some.len(),
-            other => panic!("{other:?}"),
+        (0..2 * most as u16).for_each(|slot| add_complete(&mut reports, slot));
+
+        assert_eq!(due_lengths(&mut reports, 0), [most, most]);
+    }
+
+    #[test]
+    fn reports_wait_for_the_rest_of_their_batch_while_it_arrives() {
+        let mut reports = waiting_for(&table_of(vec![incomplete(); 4]));
+
+        let proposed = [0, 1, 2, 3].map(|slot| {
+            add_complete(&mut reports, slot);
+            due_lengths(&mut reports, u64::from(slot) * 400)
         });
 
-        assert_eq!(lengths.collect::<Vec<_>>(), [usize::from(most), 1]);
+        assert_eq!(proposed, [vec![], vec![], vec![], vec![4]]);
+    }
+
+    #[test]
+    fn a_stuck_or_slow_batch_is_proposed_in_parts() {
+        let mut reports = waiting_for(&table_of(vec![incomplete(); 16]));
+        add_complete(&mut reports, 0);
+        assert!(due_lengths(&mut reports, 0).is_empty());
+        assert_eq!(due_lengths(&mut reports, 500), [1]);
+
+        let first_proposed = (1..16).find(|&slot| {
+            add_complete(&mut reports, slot);
+            !due_lengths(&mut reports, 500 + u64::from(slot) * 300).is_empty()
+        });
+
+        assert_eq!(first_proposed, Some(11));
     }
 
     #[test]
     fn reports_about_slots_outside_the_table_are_discarded() {
         let slot = Slot(2);
-        let mut reports = PendingReports::default();
+        let mut reports = waiting_for(&table(incomplete()));
         reports.add(OwnerReport::Complete(TakeoverReport { slot, ..complete() }));
         reports.add(OwnerReport::InSync(InSyncReport { slot, ..in_sync(2) }));
 

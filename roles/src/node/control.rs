@@ -178,10 +178,11 @@ impl Control {
             ToControl::EndOverride(ending) => endings.push(ending),
             ToControl::Drained => drained += 1,
             ToControl::Owner(report) => events.push(Event::Owner(report)),
-            ToControl::Probed(core, links) => {
+            ToControl::Probed(core, links, stored) => {
                 self.core_health
                     .borrow_mut()
                     .on_reply(Clock::monotonic(), core);
+                events.push(Event::CoreStores(core, stored));
                 events.push(Event::CoreProbed { core, links });
             }
             ToControl::Request(core, number, request) => requests.push((core, number, request)),
@@ -213,6 +214,7 @@ impl Control {
     /// Ends startup: tells the log and systemd that the node is ready.
     async fn announce_ready(self: Rc<Self>) {
         if let Some(member) = self.member.get() {
+            member.wait_founded().await;
             rt::timeout(STARTUP_LINKS_TIMEOUT, member.wait_ready()).await;
         }
         if self.phase.get() == NodePhase::Serving {

@@ -16,7 +16,6 @@ use rollcall_core::model::names::{CoreId, DataInfoId, RegisterId};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::support::budget::MemoryBudget;
 
-use super::meta::SLOTS;
 use super::nodes::ClusterWorld;
 use crate::crashes::INTERVAL;
 use crate::disk::{DiskResult, SimDisk, Survival};
@@ -114,7 +113,11 @@ impl ClusterWorld {
             data.keep_versions_punctual();
         }
         let is_here = |it: &mut ReplayedService| {
-            SLOTS.slot_of(it.data_info_id.ring_hash()).core(cores) == core
+            self.scenario
+                .slots
+                .slot_of(it.data_info_id.ring_hash())
+                .core(cores)
+                == core
         };
         let services = saved.services.extract_if(.., is_here).collect();
         let now = self.now_at(node);

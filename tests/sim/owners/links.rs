@@ -25,6 +25,9 @@ use super::slow_links::{QueuedLists, SlowPath};
 use super::workers::CoreInput;
 use super::{NEVER, NODES_MAX};
 
+/// The last link protocol whose data links differ from the current ones.
+const OLDER_PROTOCOL: u8 = 4;
+
 /// How long the kernel may keep sending the data of a process that has exited.
 const LINGER_MS_MAX: u64 = 5_000;
 
@@ -198,7 +201,11 @@ impl ClusterWorld {
             return;
         }
         let is_older = self.scenario.has_older_node && (from == 0 || to == 0);
-        let protocol = ProtocolRange::SUPPORTED.highest - u8::from(is_older);
+        let protocol = if is_older {
+            OLDER_PROTOCOL
+        } else {
+            ProtocolRange::SUPPORTED.highest
+        };
         let link = self.links.get(from, core, to);
         let down_for = now.since(std::mem::replace(&mut link.changed_at, now));
         link.connection = Some(Box::new(LinkConnection::new(protocol)));

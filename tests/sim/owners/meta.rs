@@ -14,8 +14,6 @@ use super::nodes::ClusterWorld;
 use super::scenario::OutageKind;
 use crate::model_log::ModelLog;
 
-pub(super) const SLOTS: SlotCount = SlotCount::new(8);
-
 /// The model log and its current leader.
 pub(super) struct SimMeta {
     pub(super) cluster: ClusterId,
@@ -33,13 +31,10 @@ pub(super) struct SimMeta {
 
 impl SimMeta {
     /// Founds a cluster.
-    pub(super) fn founded(cluster: ClusterId, now: Instant) -> Self {
+    pub(super) fn founded(cluster: ClusterId, slots: SlotCount, now: Instant) -> Self {
         let log = ModelLog::default();
         log.lead(NodeId(0));
-        let founded = ClusterCommand::Bootstrap {
-            cluster,
-            slots: SLOTS,
-        };
+        let founded = ClusterCommand::Bootstrap { cluster, slots };
         log.start(NodeId(0)).propose(ProposalId(0), founded);
         log.commit();
         log.depose();
@@ -101,7 +96,7 @@ impl ClusterWorld {
             let is_full = self.outage.is_at(node, OutageKind::FullRaftDisk);
             let is_cut = is_full || !self.network.is_connected(node, leader);
             self.meta.log.cut(id, is_cut);
-            if self.calm || node == leader {
+            if self.is_prompt() || node == leader {
                 self.meta.log.inform(id, u64::MAX / 2);
             } else if self.random.chance(100) {
                 self.meta.log.inform(id, 1 + self.random.below(20));

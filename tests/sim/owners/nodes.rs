@@ -56,6 +56,8 @@ pub(super) struct ClusterWorld {
     pub(super) is_traced: bool,
     pub(super) random: Random,
     pub(super) calm: bool,
+    /// Messages and tables are late in the calm phase too, as on overloaded hosts.
+    pub(super) is_overloaded: bool,
     pub(super) ids: Vec<DataInfoId>,
     pub(super) processes: Vec<Option<SimProcess>>,
     pub(super) node_ids: Vec<NodeId>,
@@ -113,11 +115,20 @@ pub(super) struct ClusterWorld {
 
 impl ClusterWorld {
     pub(super) fn new(seed: u64, omitted: Option<OmittedRule>, hash_seed: Seed) -> Self {
+        Self::of(Scenario::of(seed), seed, omitted, hash_seed)
+    }
+
+    pub(super) fn of(
+        scenario: Scenario,
+        seed: u64,
+        omitted: Option<OmittedRule>,
+        hash_seed: Seed,
+    ) -> Self {
         let now = Now {
             monotonic: Instant(1_000_000_000),
             wall_ms: 1_800_000_000_000,
         };
-        let (scenario, mut random) = (Scenario::of(seed), Random::new(seed));
+        let mut random = Random::new(seed);
         let nodes = scenario.nodes;
         let outage_at = now.monotonic + Duration::from_millis(2_000 + random.below(4_000));
         let mut world = Self {
@@ -130,6 +141,7 @@ impl ClusterWorld {
             is_traced: std::env::var_os("ROLLCALL_SIM_TRACE").is_some(),
             random,
             calm: false,
+            is_overloaded: false,
             ids: (0..SERVICES)
                 .map(|number| DataInfoId::new(&format!("service-{number}"), "", ""))
                 .collect(),
@@ -139,7 +151,7 @@ impl ClusterWorld {
             power_losses: [0; NODES_MAX],
             links: Box::default(),
             network: ClusterNetwork::default(),
-            meta: SimMeta::founded(ClusterId(1), now.monotonic),
+            meta: SimMeta::founded(ClusterId(1), scenario.slots, now.monotonic),
             outage: Outage::new(scenario.outage, outage_at),
             serving: ServingChecks::default(),
             actions: Vec::new(),
@@ -247,8 +259,12 @@ impl ClusterWorld {
         processes.all(|it| it.as_ref().is_some_and(|it| it.ready_since.is_some()))
     }
 
+    pub(super) fn is_prompt(&self) -> bool {
+        self.calm && !self.is_overloaded
+    }
+
     pub(super) fn later(&mut self, up_to_ms: u64) -> Instant {
-        let up_to = if self.calm { 10 } else { up_to_ms };
+        let up_to = if self.is_prompt() { 10 } else { up_to_ms };
         self.now.monotonic + Duration::from_millis(self.random.below(up_to))
     }
 

@@ -23,6 +23,7 @@ use rollcall_core::session::response::{ClientResponse, RegistrationKind, ReplyTo
 use rollcall_core::session::{self, Session};
 
 use super::nodes::ClusterWorld;
+use super::restarts::publishers_in;
 use super::sockets::CLIENTS_AT;
 
 /// A disabled rule. Each variant describes the behavior without the rule.
@@ -108,6 +109,8 @@ pub(super) struct OmittingObserver {
     pub(super) first_incarnation: Option<Incarnation>,
     /// The number of entries in the snapshots that the shard has received.
     pub(super) snapshot_entries: usize,
+    /// The number of publishers in all messages that the core has received from other nodes.
+    pub(super) received_publishers: usize,
     /// The last point that an owner has sent for each slot.
     pub(super) stream_points: BTreeMap<Slot, StreamPoint>,
     /// Names the core in the trace, if there is one.
@@ -117,6 +120,9 @@ pub(super) struct OmittingObserver {
 impl Observer for OmittingObserver {
     fn on_session_event(&mut self, now: Now, session: &mut Session, event: &session::Event) {
         self.trace(now, "session receives", event);
+        if let session::Event::FromNode { message, .. } = event {
+            self.received_publishers += publishers_in(&message.content);
+        }
         if self.omitted == Some(OmittedRule::SessionRejoins)
             && let session::Event::Table(_) = event
             && let Some(first) = self.first_incarnation
@@ -127,6 +133,9 @@ impl Observer for OmittingObserver {
 
     fn on_data_event(&mut self, now: Now, _data: &Data, event: &mut data::Event) -> bool {
         self.trace(now, "data receives", event);
+        if let data::Event::FromNode { message, .. } = event {
+            self.received_publishers += publishers_in(&message.content);
+        }
         match event {
             data::Event::Linked(_) | data::Event::LinkedFrom(_) => {
                 return self.omitted != Some(OmittedRule::ReplicatedAgain);

@@ -241,7 +241,7 @@ impl ClusterWorld {
             self.crash(node);
             self.wipe(node);
         }
-        self.meta = SimMeta::founded(ClusterId(2), now);
+        self.meta = SimMeta::founded(ClusterId(2), self.scenario.slots, now);
         self.links.reordered.clear();
         self.forget_history();
         self.has_been_silent = true;

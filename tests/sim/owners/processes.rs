@@ -197,6 +197,7 @@ impl ClusterWorld {
             omitted: self.omitted,
             first_incarnation: None,
             snapshot_entries: 0,
+            received_publishers: 0,
             stream_points: BTreeMap::new(),
             trace_label: self.is_traced.then(|| format!("n{} {core:?}", index + 1)),
         };

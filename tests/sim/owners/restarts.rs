@@ -3,6 +3,10 @@
 
 use std::time::Duration;
 
+use rollcall_core::cluster::exchange::{ToData, ToSession};
+use rollcall_core::cluster::peer_message::PeerPayload;
+use rollcall_core::cluster::replication::ToReplica;
+use rollcall_core::cluster::resync::VisibleList;
 use rollcall_core::data::datum::Datum;
 use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::model::publisher::Publisher;
@@ -18,6 +22,7 @@ use super::scenario::Scenario;
 const SERVING_NODES: usize = 2;
 /// Longer than a stop, the absence of a node, and the moves after its return.
 const RESTART_TIME: Duration = Duration::from_secs(20);
+const OVERLOADED_TICKS: usize = 1_000;
 
 /// Whether a world has a node to restart, and no faults of its own.
 pub(crate) fn is_fit_for_restarts(world: Scenario) -> bool {
@@ -32,12 +37,7 @@ pub(crate) fn is_fit_for_restarts(world: Scenario) -> bool {
 pub(crate) fn run_restarts(seed: u64, omitted: Option<OmittedRule>) -> Result<(), String> {
     let mut world = ClusterWorld::new(seed, omitted, Seed(seed));
     world.calm_down();
-    for (client, number) in world.clients.iter_mut().zip(0..) {
-        client.only_node = Some(number % SERVING_NODES);
-    }
-    for (subscriber, number) in world.subscribers.iter_mut().zip(0..) {
-        subscriber.only_node = Some(number % SERVING_NODES);
-    }
+    world.keep_clients_on_first_nodes();
     world.run_until_quiet()?;
     let (pushed, copied) = (world.trace, world.snapshot_entries());
     let has_all_slots = world.scenario.nodes == usize::from(world.scenario.copies);
@@ -64,7 +64,92 @@ pub(crate) fn run_restarts(seed: u64, omitted: Option<OmittedRule>) -> Result<()
     Ok(())
 }
 
+/// Stops and starts one of three nodes while messages and tables are late. Fails unless each publisher
+/// crosses a link exactly once, to that node.
+pub(crate) fn run_overloaded_restart(seed: u64) -> Result<(), String> {
+    let mut world = ClusterWorld::of(Scenario::three_nodes(), seed, None, Seed(seed));
+    world.calm_down();
+    world.keep_clients_on_first_nodes();
+    world.run_until_quiet()?;
+    let stored = world
+        .ids
+        .iter()
+        .map(|id| world.stored_list(world.node_ids[0], id).1.len());
+    let stored: usize = stored.sum();
+    let expected = [
+        world.received_publishers(0),
+        world.received_publishers(1),
+        stored,
+    ];
+
+    world.is_overloaded = true;
+    world.begin_stop(2, Duration::ZERO);
+    for _ in 0..OVERLOADED_TICKS {
+        world.pause_a_node();
+        if let Some(down) = world.down[2].as_mut().filter(|_| seed.is_multiple_of(2)) {
+            down.restarts_at = world.now.monotonic;
+        }
+        world.tick(TICK)?;
+    }
+    world.run_until_quiet()?;
+
+    let received = [0, 1, 2].map(|node| world.received_publishers(node));
+    if received != expected || stored == 0 {
+        return Err(format!(
+            "seed={seed}: the nodes received {received:?} publishers, not {expected:?}"
+        ));
+    }
+    Ok(())
+}
+
+/// The number of publishers in a message, except in a notice.
+pub(super) fn publishers_in(content: &PeerPayload) -> usize {
+    let in_lists =
+        |lists: &[VisibleList]| lists.iter().map(|it| it.publishers.len()).sum::<usize>();
+    match content {
+        PeerPayload::ToData(ToData::Put { .. }) => 1,
+        PeerPayload::Resync(resync) => resync.claims.len() + in_lists(&resync.visible),
+        PeerPayload::RecoveryResponse(lists) => in_lists(lists),
+        PeerPayload::ToSession(ToSession::Snapshot { publishers, .. }) => publishers.len(),
+        PeerPayload::ToReplica(
+            ToReplica::SnapshotPart { entries, .. } | ToReplica::Entries { entries, .. },
+        ) => {
+            let registrations = entries.iter().flat_map(|it| &it.registration);
+            registrations.map(|it| it.claims.len()).sum()
+        }
+        _ => 0,
+    }
+}
+
 impl ClusterWorld {
+    pub(super) fn keep_clients_on_first_nodes(&mut self) {
+        for (client, number) in self.clients.iter_mut().zip(0..) {
+            client.only_node = Some(number % SERVING_NODES);
+        }
+        for (subscriber, number) in self.subscribers.iter_mut().zip(0..) {
+            subscriber.only_node = Some(number % SERVING_NODES);
+        }
+    }
+
+    /// Now and then pauses a process, too briefly for its lease to expire.
+    fn pause_a_node(&mut self) {
+        let (now, until) = (self.now.monotonic, self.later(400));
+        let node = self.random.index(self.processes.len());
+        if self.random.chance(100)
+            && let Some(process) = &mut self.processes[node]
+            && process.frozen.end + 5 * TICK < now
+        {
+            process.frozen = now..until;
+        }
+    }
+
+    fn received_publishers(&self, node: usize) -> usize {
+        let workers = self.process(node).workers.iter();
+        workers
+            .map(|it| it.engine.observer.received_publishers)
+            .sum()
+    }
+
     pub(super) fn run_until_quiet(&mut self) -> Result<(), String> {
         let end = self.now.monotonic + RESTART_TIME;
         while self.now.monotonic < end {

@@ -2,6 +2,7 @@
 //! so that a run stays short.
 
 use rollcall_core::cluster::link::Roles;
+use rollcall_core::cluster::slots::SlotCount;
 
 use super::NODES_MAX;
 use crate::random::Random;
@@ -54,6 +55,7 @@ const OUTAGES: [OutageKind; 14] = [
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scenario {
     pub(crate) nodes: usize,
+    pub(crate) slots: SlotCount,
     /// The first nodes have the meta role. The others follow them over links.
     pub(crate) meta_nodes: usize,
     /// The replication factor.
@@ -73,7 +75,7 @@ pub(crate) struct Scenario {
     pub(crate) has_disk_faults: bool,
     /// Whether the data links between two nodes have little bandwidth at times.
     pub(crate) has_slow_links: bool,
-    /// Whether the links of the first node use the previous protocol version.
+    /// Whether the links of the first node use an earlier protocol version.
     pub(crate) has_older_node: bool,
     pub(crate) has_remote_center: bool,
     /// Whether half of the clients use the Rust client.
@@ -106,6 +108,7 @@ impl Scenario {
             zones: [1, 1, 2, 3][placement.index(4)],
             has_small_budget: placement.chance(200) && !has_remote_center,
             nodes,
+            slots: SlotCount::new(8),
             meta_nodes,
             copies: 2 + (seed % 2) as u8,
             has_odd_copies: random.chance(120),
@@ -119,6 +122,29 @@ impl Scenario {
             has_remote_center,
             has_rust_clients: seed / 16 % 7 == 4,
             outage: (random.chance(500) && is_possible).then_some(outage),
+        }
+    }
+
+    /// Three nodes with all roles and three copies, and no faults.
+    pub(super) fn three_nodes() -> Self {
+        Self {
+            nodes: 3,
+            slots: SlotCount::new(8),
+            meta_nodes: 3,
+            copies: 3,
+            has_odd_copies: false,
+            has_storms: false,
+            has_late_storms: false,
+            has_operators: false,
+            has_stops: false,
+            has_disk_faults: false,
+            has_slow_links: false,
+            has_older_node: false,
+            has_remote_center: false,
+            has_rust_clients: false,
+            outage: None,
+            zones: 1,
+            has_small_budget: false,
         }
     }
 

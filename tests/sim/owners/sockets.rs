@@ -15,7 +15,6 @@ use rollcall_core::session::{self, ClosedBy};
 
 use super::clients::{ClusterConnection, subscription};
 use super::invariants::ConfirmedChange;
-use super::meta::SLOTS;
 use super::nodes::{ClusterWorld, SERVICES, node_index};
 use super::processes::SimProcess;
 
@@ -312,7 +311,7 @@ impl ClusterWorld {
     fn newest(&self, service: usize, node: usize) -> Option<(i64, Epoch)> {
         let (table, id) = (self.meta.table()?, &self.ids[service]);
         table.session(self.node_ids[node])?;
-        let row = table.row(SLOTS.slot_of(id.ring_hash()));
+        let row = table.row(self.scenario.slots.slot_of(id.ring_hash()));
         if row.first_replica.is_none() && node_index(row.owner) == node {
             return None;
         }
@@ -332,7 +331,11 @@ impl ClusterWorld {
 
     fn datum_at<'a>(&self, process: &'a SimProcess, service: usize) -> Option<&'a Datum> {
         let id = &self.ids[service];
-        let core = SLOTS.slot_of(id.ring_hash()).core(process.me().weight);
+        let core = self
+            .scenario
+            .slots
+            .slot_of(id.ring_hash())
+            .core(process.me().weight);
         process.workers[core.index()].engine.data().datum(id)
     }
 }

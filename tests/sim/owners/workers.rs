@@ -223,6 +223,11 @@ impl ClusterWorld {
 
     pub(super) fn answer_probe(&mut self, node: usize, core: CoreId) {
         let links = self.silences(node, core);
+        let stored = self.process(node).workers[core.index()]
+            .engine
+            .data()
+            .stored_amount();
+        self.notify(node, self.now.monotonic, Event::CoreStores(core, stored));
         self.notify(node, self.now.monotonic, Event::CoreProbed { core, links });
     }
 

@@ -3,7 +3,7 @@
 //!
 //! Each node gets its share by weight, to within one slot. A slot stays where it is if possible,
 //! and otherwise the hash ring places it. A node that joins or leaves therefore moves only its own
-//! share. The planner applies the target a few slots at a time.
+//! share. The planner applies the target in batches.
 //!
 //! The copies of a slot are in as many zones as possible, and the first replica is outside the
 //! owner's zone. That takes precedence over the shares of replicas. Owners do not depend on zones.

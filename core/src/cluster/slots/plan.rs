@@ -1,5 +1,5 @@
-//! Plans the next changes that move the slot table toward the target assignment, a few slots at a
-//! time.
+//! Plans the next changes that move the slot table toward the target assignment, one batch of slots
+//! at a time.
 //!
 //! ```text
 //! none ─ Learn ─► learner ─ InSync ─► first replica ─ Move ─► owner ─ Complete ─► next
@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 
 use super::Slot;
 use super::assigner::{self, NodeZones, TargetAssignment};
+use super::batch::BatchLimits;
 use super::change::TableChange;
 use super::table::{NodeState, SlotRow, SlotTable};
-use crate::limits;
 use crate::model::names::NodeId;
 
 /// Which missing replicas to rebuild.
@@ -36,6 +36,7 @@ pub enum Refill {
 /// The transfers in progress and the planned changes, by node.
 #[derive(Debug, Default)]
 struct PlanBuilder {
+    limits: BatchLimits,
     /// The nodes whose replicas do not count.
     stopping: Vec<NodeId>,
     transfers: BTreeMap<NodeId, usize>,
@@ -54,7 +55,21 @@ pub fn next(
     replicas: usize,
     refill: Refill,
 ) -> Vec<TableChange> {
-    let mut builder = PlanBuilder::default();
+    next_within(BatchLimits::default(), table, zones, replicas, refill)
+}
+
+/// Like [`next`], with limits for slots that may not be full.
+pub fn next_within(
+    limits: BatchLimits,
+    table: &SlotTable,
+    zones: &NodeZones,
+    replicas: usize,
+    refill: Refill,
+) -> Vec<TableChange> {
+    let mut builder = PlanBuilder {
+        limits,
+        ..PlanBuilder::default()
+    };
     if refill == Refill::LastDuringStop {
         let nodes = table.nodes().iter();
         let leaving = nodes.filter(|node| node.state == NodeState::Leaving);
@@ -152,7 +167,7 @@ impl PlanBuilder {
         } else if may_replicate && has_first_or_learner {
             for node in missing {
                 let started = self.follow.entry(node).or_default();
-                if started.len() < limits::SLOT_TRANSFERS_MAX {
+                if started.len() < self.limits.transfers {
                     started.push(slot);
                 }
             }
@@ -197,7 +212,7 @@ impl PlanBuilder {
         }
         if row.first_replica == Some(target) {
             let moving = self.handoffs.entry(target).or_default();
-            if *moving < limits::SLOT_HANDOFFS_MAX {
+            if *moving < self.limits.handoffs {
                 *moving += 1;
                 self.hand_over.push(slot);
             }
@@ -222,7 +237,7 @@ impl PlanBuilder {
     /// Reserves one more slot transfer to this node, if the limit allows.
     fn reserve_transfer(&mut self, node: NodeId) -> bool {
         let transfers = self.transfers.entry(node).or_default();
-        let has_room = *transfers < limits::SLOT_TRANSFERS_MAX;
+        let has_room = *transfers < self.limits.transfers;
         *transfers += usize::from(has_room);
         has_room
     }

@@ -23,6 +23,8 @@ struct PeerSnapshotQueue {
     next_paced_at: Instant,
     in_flight: BTreeMap<Slot, InFlightSnapshot>,
     in_flight_bytes: usize,
+    /// No snapshot in flight has an earlier deadline.
+    expires_at: Instant,
 }
 
 /// A snapshot that was sent and is not acknowledged.
@@ -90,8 +92,12 @@ impl SnapshotBacklog {
             bytes,
             deadline,
         };
-        let pause = bytes as u64 * 1_000_000 / limits::SLOT_SNAPSHOT_BYTES_PER_SECOND;
+        let data_bytes = bytes.saturating_sub(limits::SLOT_SNAPSHOT_BYTES_MIN);
+        let pause = data_bytes as u64 * 1_000_000 / limits::SLOT_SNAPSHOT_BYTES_PER_SECOND;
         queue.next_paced_at = queue.next_paced_at.max(now) + Duration::from_micros(pause);
+        if queue.in_flight.is_empty() {
+            queue.expires_at = deadline;
+        }
         queue.in_flight_bytes += bytes;
         queue.in_flight.insert(slot, snapshot);
     }
@@ -121,13 +127,13 @@ impl SnapshotBacklog {
     /// When the next queued snapshot may be sent, if there is one.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let waiting = self.0.values().filter(|queue| queue.is_waiting());
-        let next = waiting.filter_map(|queue| {
+        let next = waiting.map(|queue| {
             if !queue.has_room() {
-                queue.in_flight.values().map(|it| it.deadline).min()
+                queue.expires_at
             } else if queue.urgent.is_empty() {
-                Some(queue.next_paced_at)
+                queue.next_paced_at
             } else {
-                Some(Instant::default())
+                Instant::default()
             }
         });
         next.min()
@@ -156,9 +162,11 @@ impl PeerSnapshotQueue {
     }
 
     fn expire_in_flight(&mut self, now: Instant) {
-        if !self.has_room() {
+        if !self.has_room() && self.expires_at <= now {
             self.in_flight.retain(|_, snapshot| snapshot.deadline > now);
             self.in_flight_bytes = self.in_flight.values().map(|it| it.bytes).sum();
+            let deadlines = self.in_flight.values().map(|it| it.deadline);
+            self.expires_at = deadlines.min().unwrap_or(now);
         }
     }
 }
@@ -222,6 +230,16 @@ mod tests {
             pace.abs_diff(limits::SLOT_SNAPSHOT_BYTES_PER_SECOND) < 40_000,
             "{pace}"
         );
+    }
+
+    #[test]
+    fn empty_snapshots_wait_only_for_acknowledgements() {
+        let (mut backlog, now) = (SnapshotBacklog::default(), Instant::default());
+        (0..1_000).for_each(|slot| backlog.add(NODE, Slot(slot), false));
+
+        let sent = std::iter::from_fn(|| send(&mut backlog, now, limits::SLOT_SNAPSHOT_BYTES_MIN));
+
+        assert_eq!(sent.count(), 512);
     }
 
     #[test]

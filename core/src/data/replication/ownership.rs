@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::cluster::digest::ClaimDigest;
 use crate::cluster::exchange::{ToData, ToSession};
-use crate::cluster::replication::{Position, StreamPoint};
+use crate::cluster::replication::{Position, StreamPoint, StreamResume};
 use crate::cluster::resync::Resync;
 use crate::cluster::slots::{Epoch, InSyncReport, Slot, SlotRow, SlotTable, TableVersion};
 use crate::limits;
@@ -102,6 +102,9 @@ pub(super) struct ReplicaStreams {
     /// The learner has caught up, so messages wait for it as well as for the first replica.
     waits_for_learner: bool,
     attempts: u64,
+    /// The requests to continue without a snapshot that their replicas have not acknowledged. Bounded
+    /// by the streams.
+    resumes: Vec<StreamResume>,
 }
 
 /// The replication stream to one node.
@@ -381,6 +384,22 @@ impl ReplicaStreams {
         Some(*stream)
     }
 
+    /// Records the request that starts a stream.
+    pub(super) fn on_resume_sent(&mut self, resume: StreamResume) {
+        let is_current = |attempt| self.all.iter().any(|it| it.attempt == attempt);
+        self.resumes.retain(|it| is_current(it.attempt));
+        self.resumes.push(resume);
+    }
+
+    /// The request that started the stream to a node, if it may have been lost.
+    pub(super) fn unacknowledged_resume(&self, node: NodeId) -> Option<StreamResume> {
+        let attempt = self.find(node)?.attempt;
+        self.resumes
+            .iter()
+            .copied()
+            .find(|it| it.attempt == attempt)
+    }
+
     /// The streams that get every change.
     pub(super) fn active(&self) -> impl Iterator<Item = &ReplicaStream> {
         self.all.iter().filter(|stream| stream.is_snapshot_sent)
@@ -394,6 +413,10 @@ impl ReplicaStreams {
     pub(super) fn on_ack(&mut self, node: NodeId, attempt: u64, position: Position) {
         let mut streams = self.all.iter_mut();
         if let Some(stream) = streams.find(|it| (it.node, it.attempt) == (node, attempt)) {
+            if stream.acked.is_none() {
+                self.resumes.retain(|it| it.attempt != attempt);
+                self.resumes.shrink_to_fit();
+            }
             stream.acked = stream.acked.max(Some(position));
         }
     }

@@ -40,12 +40,20 @@ impl<'a> RepairHandler<'a> {
             if !self.cluster.is_local(slot) {
                 continue;
             }
+            out.extend(self.resume_again(node, slot));
             match self.probe(node, slot) {
                 Some(probe) => out.push(probe),
                 None => StreamSender::new(self.state, self.cluster).restart_stream(node, slot, out),
             }
             self.query_again(node, slot, out);
         }
+    }
+
+    /// Without its request to continue, a replica that has everything would report a gap.
+    fn resume_again(&self, node: NodeId, slot: Slot) -> Option<Effect> {
+        let owned = self.cluster.owned(slot)?;
+        let content = PeerPayload::Resume(owned.streams.unacknowledged_resume(node)?);
+        Some(self.cluster.to_peer(node, slot, owned.epoch, content))
     }
 
     /// Empty entries at the current position. A replica that has everything acknowledges them, and

@@ -217,11 +217,13 @@ impl<'a> StreamSender<'a> {
             && let Some(stream) = owned.streams.mark_snapshot_sent(node)
         {
             let StreamPoint { epoch, position } = owned.point();
-            let content = PeerPayload::Resume(StreamResume {
+            let resume = StreamResume {
                 attempt: stream.attempt,
                 from,
                 position,
-            });
+            };
+            owned.streams.on_resume_sent(resume);
+            let content = PeerPayload::Resume(resume);
             cluster.backlog.retain(slot, |other| other != node);
             out.push(cluster.to_peer(node, slot, epoch, content));
         }

@@ -35,9 +35,7 @@ impl HealthBoard {
         for reason in &mut report.reasons {
             reason.truncate(reason.floor_char_boundary(limits::HEALTH_REASON_BYTES_MAX));
         }
-        let is_same =
-            |it: &HealthReport| it.is_ready == report.is_ready && it.reasons == report.reasons;
-        let is_news = !previous.is_some_and(is_same);
+        let is_news = !previous.is_some_and(|it| it.has_same_verdict(&report));
         if previous.is_none_or(|it| it.incarnation != report.incarnation) {
             self.first_reported_at.insert(node, time);
         }

@@ -65,8 +65,8 @@ impl Evacuation {
             _ if health.is_isolated() => {
                 self.is_due(turn.time, limits::ISOLATED_MOVE_INTERVAL) && self.probe(turn, health)
             }
-            // The other nodes of the old cluster are no better.
-            None | Some(Problem::ForeignCluster) => false,
+            // The other nodes of the cluster are no better.
+            None | Some(Problem::ForeignCluster | Problem::Founding) => false,
             Some(_) => {
                 health.has_been_unready(turn.time, limits::UNREADY_MOVE_DELAY)
                     && self.is_due(turn.time, limits::UNREADY_MOVE_INTERVAL)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::health::Problem;
 use super::report::{HealthReport, HealthSummary};
 use crate::cluster::link::PeerSilence;
-use crate::cluster::slots::{OwnerReport, SlotTable};
+use crate::cluster::slots::{OwnerReport, SlotTable, StoredAmount};
 use crate::meta::MetaCommand;
 use crate::meta::cluster::{ClusterCommand, ClusterParameters, ClusterRefusal, NodeRecord};
 use crate::meta::consensus::{ConsensusEvent, LogIndex, ProposalId};
@@ -62,6 +62,8 @@ pub enum Event {
         /// Its data links that are up.
         links: Vec<PeerSilence>,
     },
+    /// How much a core stored when it was probed.
+    CoreStores(CoreId, StoredAmount),
     /// A slot owner on this node made progress.
     Owner(OwnerReport),
     /// The state of the rest of the process. It may be repeated.

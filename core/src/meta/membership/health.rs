@@ -48,6 +48,16 @@ pub enum Problem {
     /// No member has the data role.
     #[error("no data node is up")]
     NoDataNode,
+    /// The cluster is new, and would not survive the loss of a node yet.
+    #[error("the cluster is new, and its slots are being replicated")]
+    Founding,
+}
+
+impl Problem {
+    /// Whether this is an ordinary step of joining, and no fault.
+    pub(super) fn is_routine(&self) -> bool {
+        matches!(self, Self::Joining | Self::Removed | Self::Founding)
+    }
 }
 
 /// This node's health.
@@ -61,6 +71,8 @@ pub(super) struct Health {
     /// The kind of problem that was logged last.
     logged: Option<Problem>,
     is_isolated: bool,
+    /// The cluster is new, and waits for its first replicas.
+    awaits_replicas: bool,
     /// All links have worked since the node last joined or was isolated.
     are_links_verified: bool,
     /// The peers that the node had no links with when it was removed, until its links work again.
@@ -83,6 +95,7 @@ impl Health {
             problem: Some(Problem::Joining),
             logged: None,
             is_isolated: false,
+            awaits_replicas: false,
             are_links_verified: false,
             removed_for: None,
             reprobe_at: None,
@@ -98,6 +111,11 @@ impl Health {
 
     pub(super) fn is_isolated(&self) -> bool {
         self.is_isolated
+    }
+
+    /// Whether all sessions would reach a slot that moves to this node.
+    pub(super) fn is_linked(&self, time: SteadyTime) -> bool {
+        self.are_links_verified && self.links.have_all_dialed(time)
     }
 
     pub(super) fn status(&self) -> &LocalStatus {
@@ -154,6 +172,10 @@ impl Health {
             self.problem,
             Some(Problem::CoreStalled(_) | Problem::Lagging)
         )
+    }
+
+    pub(super) fn set_awaits_replicas(&mut self, awaits_replicas: bool) {
+        self.awaits_replicas = awaits_replicas;
     }
 
     /// Returns whether the status has changed.
@@ -221,7 +243,7 @@ impl Health {
     }
 
     fn probe_cores(&mut self, turn: &mut Turn<'_>) {
-        let is_verifying = !self.are_links_verified && turn.is_member() && turn.has_leader();
+        let is_verifying = !self.is_linked(turn.time) && turn.is_member() && turn.has_leader();
         let is_due = is_verifying && self.reprobe_at.is_none_or(|at| at <= turn.time);
         if turn.is_tick || is_due {
             let cores = self.cores.probe(turn.now).into_iter();
@@ -303,14 +325,17 @@ impl Health {
         if !silent.is_empty() {
             return Some(Problem::LinksDown(names(turn, &silent)));
         }
-        (!self.are_links_verified).then_some(Problem::Joining)
+        if !self.are_links_verified {
+            return Some(Problem::Joining);
+        }
+        self.awaits_replicas.then_some(Problem::Founding)
     }
 
     fn log_change(&mut self, turn: &mut Turn<'_>) {
         let is_logged =
             self.problem.as_ref().map(discriminant) == self.logged.as_ref().map(discriminant);
         // Joining and an ordinary rejoin have log lines of their own.
-        if is_logged || matches!(self.problem, Some(Problem::Joining | Problem::Removed)) {
+        if is_logged || self.problem.as_ref().is_some_and(Problem::is_routine) {
             return;
         }
         self.logged.clone_from(&self.problem);

@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::report::SilentPeer;
 use super::steady_clock::SteadyTime;
 use crate::cluster::link::{PeerSilence, Roles};
+use crate::limits;
 use crate::meta::cluster::{ClusterState, NodeRecord};
 use crate::model::names::{CoreId, NodeId};
 
@@ -30,6 +31,10 @@ struct PeerContact {
     outbound: Vec<Option<SteadyTime>>,
     /// When any core last heard from it on an inbound link.
     inbound: Option<SteadyTime>,
+    /// How many inbound links each core had when it was last probed.
+    inbound_counts: Vec<usize>,
+    /// The peer's cores, each of which dials one link.
+    cores: usize,
 }
 
 impl PeerContact {
@@ -76,12 +81,18 @@ impl LinkWatch {
                 watched_since: time,
                 outbound: vec![None; usize::from(me.weight)],
                 inbound: None,
+                inbound_counts: vec![0; usize::from(me.weight)],
+                cores: usize::from(peer.weight),
             });
         }
         has_joined
     }
 
     pub(super) fn on_probed(&mut self, time: SteadyTime, core: CoreId, links: &[PeerSilence]) {
+        let counts = self.peers.values_mut().map(|it| &mut it.inbound_counts);
+        counts
+            .filter_map(|it| it.get_mut(core.index()))
+            .for_each(|count| *count = 0);
         for link in links {
             let Some(contact) = self.peers.get_mut(&link.node) else {
                 continue;
@@ -89,6 +100,9 @@ impl LinkWatch {
             let heard_at = if link.is_outbound {
                 contact.outbound.get_mut(core.index())
             } else {
+                if let Some(count) = contact.inbound_counts.get_mut(core.index()) {
+                    *count += 1;
+                }
                 Some(&mut contact.inbound)
             };
             if let Some(heard_at) = heard_at {
@@ -102,6 +116,14 @@ impl LinkWatch {
         let is_recent = |until: SteadyTime| time.since(until) < within;
         let mut peers = self.peers.values();
         peers.all(|contact| contact.worked_until().is_some_and(is_recent))
+    }
+
+    /// Whether every core of every peer has dialed this node, or has had the time to.
+    pub(super) fn have_all_dialed(&self, time: SteadyTime) -> bool {
+        self.peers.values().all(|contact| {
+            time.since(contact.watched_since) >= limits::LINK_SUSPECT_AFTER
+                || contact.inbound_counts.iter().sum::<usize>() >= contact.cores
+        })
     }
 
     /// Whether the links to a peer have worked within this time.

@@ -2,6 +2,7 @@
 //!
 //! They need link protocol 2. Leases do not depend on them, so older nodes take part as before.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,11 +12,13 @@ use super::event::Action;
 use super::health::{Health, Problem};
 use super::steady_clock::{SteadyTime, Streak};
 use crate::cluster::link::Roles;
+use crate::cluster::slots::StoredAmount;
 use crate::limits;
 use crate::meta::cluster::NodeRecord;
 use crate::meta::cluster_settings::ConfiguredSettings;
 use crate::meta::consensus::{Leadership, LogIndex};
-use crate::model::names::{Name, NodeId};
+use crate::meta::planner::NodeCondition;
+use crate::model::names::{CoreId, Name, NodeId};
 
 /// A node's description of its health. A node that is not a member sends it too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +41,19 @@ pub struct HealthReport {
     pub settings: ConfiguredSettings,
     /// The number of publishers that it restored from its journals.
     pub restored_publishers: u64,
+    /// What the planner needs to know. Link protocol 6 sends this after the report.
+    #[serde(skip)]
+    pub condition: Option<NodeCondition>,
+}
+
+impl HealthReport {
+    /// Whether two reports differ in nothing that the leader acts on at once.
+    pub(super) fn has_same_verdict(&self, other: &Self) -> bool {
+        let is_linked = |report: &Self| report.condition.map(|it| it.is_linked);
+        self.is_ready == other.is_ready
+            && self.reasons == other.reasons
+            && is_linked(self) == is_linked(other)
+    }
 }
 
 /// A peer whose data links are silent in at least one direction.
@@ -97,8 +113,10 @@ impl UnhealthyNode {
 #[derive(Debug)]
 pub(super) struct Reporter {
     restored_publishers: u64,
-    /// The leader that received the last report, and the verdict in it.
-    sent: Option<(NodeId, bool, Vec<String>)>,
+    /// Empty until the cores have been probed.
+    stored: BTreeMap<CoreId, StoredAmount>,
+    /// The leader that received the last report, and that report.
+    sent: Option<(NodeId, HealthReport)>,
     summary: HealthSummary,
     received_at: SteadyTime,
     without_founder: Streak,
@@ -108,11 +126,27 @@ impl Reporter {
     pub(super) fn new(restored_publishers: u64) -> Self {
         Self {
             restored_publishers,
+            stored: BTreeMap::new(),
             sent: None,
             summary: HealthSummary::default(),
             received_at: SteadyTime::default(),
             without_founder: Streak::default(),
         }
+    }
+
+    pub(super) fn set_stored(&mut self, core: CoreId, amount: StoredAmount) {
+        self.stored.insert(core, amount);
+    }
+
+    /// How much this node stores. Each restored publisher may have a service of its own.
+    pub(super) fn stored(&self) -> StoredAmount {
+        if self.stored.is_empty() {
+            return StoredAmount {
+                services: self.restored_publishers,
+                publishers: self.restored_publishers,
+            };
+        }
+        self.stored.values().copied().sum()
     }
 
     pub(super) fn unhealthy_nodes(&self) -> &[UnhealthyNode] {
@@ -155,8 +189,11 @@ impl Reporter {
         }
         let report = self.describe(turn, health);
         if let Leadership::Follower(leader) = turn.log.leadership() {
-            let verdict = Some((leader, report.is_ready, report.reasons.clone()));
-            if std::mem::replace(&mut self.sent, verdict) != self.sent || turn.is_tick {
+            let is_known = |(to, sent): &(NodeId, HealthReport)| {
+                *to == leader && sent.has_same_verdict(&report)
+            };
+            if turn.is_tick || !self.sent.as_ref().is_some_and(is_known) {
+                self.sent = Some((leader, report.clone()));
                 turn.out.push(Action::SendReport(leader, report.clone()));
             }
         }
@@ -165,7 +202,7 @@ impl Reporter {
 
     fn describe(&self, turn: &Turn<'_>, health: &Health) -> HealthReport {
         let problem = health.problem();
-        let fault = problem.filter(|it| !matches!(it, Problem::Joining | Problem::Removed));
+        let fault = problem.filter(|it| !it.is_routine());
         let warnings = health.status().warnings.iter();
         let warnings = warnings.chain(health.setting_differences()).cloned();
         HealthReport {
@@ -187,6 +224,10 @@ impl Reporter {
             },
             settings: turn.settings,
             restored_publishers: self.restored_publishers,
+            condition: Some(NodeCondition {
+                stored: self.stored(),
+                is_linked: health.is_linked(turn.time),
+            }),
         }
     }
 }

@@ -20,7 +20,7 @@ impl RolloutGate {
 
     pub(super) fn update(&mut self, turn: &Turn<'_>) {
         // An earlier table does not show what this incarnation lacks.
-        if self.is_open || !turn.is_tick || !turn.is_member() {
+        if self.is_open || !turn.is_member() {
             return;
         }
         let (Some(table), settings) = (turn.state().slots(), turn.state().settings()) else {

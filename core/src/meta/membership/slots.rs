@@ -4,9 +4,12 @@
 use std::sync::Arc;
 
 use super::Turn;
+use super::board::HealthBoard;
 use super::event::Action;
-use super::lifecycle::Phase;
+use super::founding::Founding;
+use super::lifecycle::{Lifecycle, Phase};
 use super::proposals::Purpose;
+use super::report::Reporter;
 use super::rollout::RolloutGate;
 use super::steady_clock::SteadyTime;
 use crate::cluster::slots::{NodeState, OwnerReport, TableChange, TableVersion};
@@ -17,7 +20,7 @@ use crate::meta::planner::Planner;
 use crate::meta::reports::PendingReports;
 use crate::model::names::NodeId;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct SlotDriver {
     planner: Planner,
     reports: PendingReports,
@@ -26,6 +29,7 @@ pub(super) struct SlotDriver {
     seen_at: SteadyTime,
     /// That table has been the latest for so long that its handoffs should have ended.
     is_table_old: bool,
+    founding: Founding,
     rollout: RolloutGate,
     /// The version of the last table that was sent to the cores.
     installed: Option<TableVersion>,
@@ -34,6 +38,24 @@ pub(super) struct SlotDriver {
 }
 
 impl SlotDriver {
+    pub(super) fn new(meta_nodes: usize) -> Self {
+        Self {
+            planner: Planner::default(),
+            reports: PendingReports::default(),
+            seen: TableVersion::default(),
+            seen_at: SteadyTime::default(),
+            is_table_old: false,
+            founding: Founding::new(meta_nodes),
+            rollout: RolloutGate::default(),
+            installed: None,
+            yields_since: None,
+        }
+    }
+
+    pub(super) fn awaits_first_replicas(&self) -> bool {
+        self.founding.awaits_replicas()
+    }
+
     pub(super) fn is_installed(&self) -> bool {
         self.installed.is_some()
     }
@@ -56,7 +78,13 @@ impl SlotDriver {
     }
 
     /// Does what the current table requires of every node.
-    pub(super) fn update(&mut self, turn: &mut Turn<'_>, phase: Phase, is_in_sync: bool) {
+    pub(super) fn update(
+        &mut self,
+        turn: &mut Turn<'_>,
+        lifecycle: &Lifecycle,
+        reporter: &Reporter,
+    ) {
+        let (phase, is_in_sync) = (lifecycle.phase(), lifecycle.is_in_sync());
         let Some(table) = turn.state().slots() else {
             return;
         };
@@ -64,10 +92,11 @@ impl SlotDriver {
             self.planner.on_table(turn.now, table);
             self.planner.set_zones(turn.state().zones());
             self.reports.on_table(table, turn.me.id);
+            self.founding.on_table(table);
             self.seen_at = turn.time;
         }
         self.is_table_old = turn.time.since(self.seen_at) >= limits::HANDOFF_STALL_TIMEOUT;
-        self.rollout.update(turn);
+        self.founding.update(turn, reporter, &mut self.rollout);
         // The cores' first table must list this incarnation.
         let is_due = match self.installed {
             Some(installed) => installed < table.version(),
@@ -118,9 +147,12 @@ impl SlotDriver {
     }
 
     /// Proposes the next changes. Only the leader does.
-    pub(super) fn plan(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn plan(&mut self, turn: &mut Turn<'_>, board: &HealthBoard) {
         let (state, is_idle) = (turn.state(), turn.proposals.is_idle(Purpose::Plan));
-        let Some(table) = state.slots().filter(|_| is_idle) else {
+        let Some(table) = state
+            .slots()
+            .filter(|_| is_idle && !self.founding.awaits_nodes())
+        else {
             return;
         };
         let settings = state.settings();
@@ -131,6 +163,10 @@ impl SlotDriver {
             let has_data = |node| table.node(node).is_some_and(|it| it.roles.data);
             let is_stopping = drained::stopping_nodes(settings, table).any(has_data);
             self.planner.set_has_stopping_node(is_stopping);
+            let conditions = state
+                .nodes()
+                .filter_map(|it| Some((it.id, board.of(it)?.condition?)));
+            self.planner.set_conditions(conditions.collect());
             planned = self.planner.next(turn.now, table, copies, is_paused);
         }
         propose(turn, Purpose::Plan, planned);

@@ -2,6 +2,7 @@
 
 mod absent;
 mod cluster;
+mod founding;
 mod last_owner;
 mod rollout;
 
@@ -325,11 +326,11 @@ fn the_node_with_restored_publishers_gets_the_first_slot_table() {
         let mut nodes: Vec<_> = (0..3).map(options).collect();
         nodes[founder].restored_publishers = 30;
 
-        let cluster = TestCluster::of(nodes);
+        let mut cluster = TestCluster::unreplicated(nodes);
 
-        // No core reports progress, so no slot has moved.
         let table = cluster.state.slots().expect("a data node has joined");
         assert!(table.rows().all(|(_, row)| row.owner == id(founder)));
+        cluster.run_with_owners(3_000);
         assert_healthy(&cluster);
     }
 }
@@ -353,6 +354,7 @@ fn a_meta_node_with_restored_publishers_gets_the_first_slot_table_when_it_report
 
     let table = cluster.state.slots().expect("a data node has joined");
     assert!(table.rows().all(|(_, row)| row.owner == id(2)));
+    cluster.run_with_owners(3_000);
     assert_healthy(&cluster);
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 use rollcall_core::cluster::link::PeerSilence;
 use rollcall_core::cluster::peer_message::PeerMessage;
-use rollcall_core::cluster::slots::SlotTable;
+use rollcall_core::cluster::slots::{SlotTable, StoredAmount};
 use rollcall_core::data::OwnerReport;
 use rollcall_core::gateway::config::ConfigOutcome;
 use rollcall_core::gateway::leases::LeaseMessage;
@@ -255,8 +255,8 @@ pub enum ToControl {
     Done(Ticket, u64),
     /// Why the core is degraded; `None` if it is healthy.
     Health(CoreId, Option<String>),
-    /// The core makes progress. These are its data links that are up.
-    Probed(CoreId, Vec<PeerSilence>),
+    /// The core makes progress. These are its data links that are up, and what it stores.
+    Probed(CoreId, Vec<PeerSilence>, StoredAmount),
     /// A slot owner's progress report.
     Owner(OwnerReport),
     /// A request on behalf of a client, with the number that identifies its response.

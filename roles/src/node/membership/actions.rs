@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rollcall_base::runtime::messages::{ClusterTopology, ToCore};
 use rollcall_core::cluster::link::LinkTopic;
 use rollcall_core::cluster::slots::SlotTable;
-use rollcall_core::meta::membership::{Action, Event};
+use rollcall_core::meta::membership::{Action, Event, HealthReport};
 use rollcall_core::meta::{MetaCommand, drained};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::rt;
@@ -23,6 +23,10 @@ pub(super) const HEALTH_REPORT: LinkTopic = LinkTopic(5);
 pub(super) const HEALTH_SUMMARY: LinkTopic = LinkTopic(6);
 /// The link protocol that has those topics.
 const HEALTH_PROTOCOL: u8 = 2;
+/// A `HealthReport` and then its `condition` field. It replaces [`HEALTH_REPORT`].
+pub(super) const HEALTH_REPORT_WITH_CONDITION: LinkTopic = LinkTopic(8);
+/// The link protocol that has that topic.
+const CONDITION_PROTOCOL: u8 = 6;
 
 impl ClusterMember {
     pub(super) fn perform(self: &Rc<Self>, action: Action) {
@@ -63,9 +67,7 @@ impl ClusterMember {
             }
             Action::InstallTable(table) => self.install_table(table),
             Action::RenewLease(leader) => self.renew_lease(leader),
-            Action::SendReport(leader, report) => {
-                self.send_health(&[leader], HEALTH_REPORT, &encode(&report))
-            }
+            Action::SendReport(leader, report) => self.send_report(leader, &report),
             Action::SendSummary(nodes, summary) => {
                 self.send_health(&nodes, HEALTH_SUMMARY, &encode(&summary))
             }
@@ -137,6 +139,15 @@ impl ClusterMember {
         };
         // A lost renewal is covered by the next one.
         let _ = self.links.notify(leader, RENEW, &encode(&renewal));
+    }
+
+    fn send_report(&self, leader: NodeId, report: &HealthReport) {
+        if self.links.protocol(leader) >= Some(CONDITION_PROTOCOL) {
+            let body = encode(&(report, report.condition));
+            self.send_health(&[leader], HEALTH_REPORT_WITH_CONDITION, &body);
+        } else {
+            self.send_health(&[leader], HEALTH_REPORT, &encode(report));
+        }
     }
 
     fn send_health(&self, nodes: &[NodeId], topic: LinkTopic, body: &[u8]) {

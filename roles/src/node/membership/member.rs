@@ -178,6 +178,11 @@ impl ClusterMember {
         self.handle(Event::Stop);
     }
 
+    /// Waits until a new cluster is replicated, or has a fault that prevents it.
+    pub(crate) async fn wait_founded(&self) {
+        self.wait_until(|| !self.machine().is_founding()).await;
+    }
+
     /// Waits until the node can serve.
     pub(crate) async fn wait_ready(&self) {
         self.wait_until(|| self.machine().problem().is_none()).await;

@@ -4,11 +4,11 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 
 use rollcall_core::cluster::link::{LinkTopic, Peer};
-use rollcall_core::meta::membership::Event;
+use rollcall_core::meta::membership::{Event, HealthReport};
 use rollcall_io::links::{LinkService, ReplyFuture};
 use rollcall_meta::database::{decode, encode};
 
-use super::actions::{HEALTH_REPORT, HEALTH_SUMMARY};
+use super::actions::{HEALTH_REPORT, HEALTH_REPORT_WITH_CONDITION, HEALTH_SUMMARY};
 use super::member::ClusterMember;
 use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, RENEW, TRANSFER};
 
@@ -51,6 +51,15 @@ impl LinkService for MembershipService {
                 None
             }
             HEALTH_REPORT => decode(&body).map(|report| Event::Report(node, report)),
+            HEALTH_REPORT_WITH_CONDITION => decode(&body).map(|(report, condition)| {
+                Event::Report(
+                    node,
+                    HealthReport {
+                        condition,
+                        ..report
+                    },
+                )
+            }),
             HEALTH_SUMMARY => decode(&body).map(|summary| Event::Summary(node, summary)),
             _ => None,
         };

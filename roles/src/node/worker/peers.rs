@@ -97,7 +97,8 @@ impl Worker {
             silences = channels.silences();
             links.charge.set(channels.memory_bytes());
         }
-        self.send_to_control(ToControl::Probed(self.core, silences));
+        let stored = self.handler.engine.data().stored_amount();
+        self.send_to_control(ToControl::Probed(self.core, silences, stored));
     }
 
     /// Handles the messages of other nodes, unless the channels to other cores are full.

@@ -6,6 +6,7 @@ use super::super::assigner::TargetAssignment;
 use super::super::{InSyncReport, SlotCount, SlotTableNode, TableVersion, TakeoverReport};
 use super::*;
 use crate::cluster::link::Roles;
+use crate::limits;
 use crate::model::names::{Incarnation, mix};
 
 mod zones;

@@ -103,6 +103,13 @@ impl TestCluster {
 
     pub(super) fn of(nodes: impl IntoIterator<Item = MembershipOptions>) -> Self {
         let mut cluster = Self::unstarted(nodes);
+        cluster.run_with_owners(3_000);
+        cluster
+    }
+
+    /// A cluster in which no owner has reported, so that the founder has the only copy of every slot.
+    pub(super) fn unreplicated(nodes: impl IntoIterator<Item = MembershipOptions>) -> Self {
+        let mut cluster = Self::unstarted(nodes);
         cluster.run(3_000);
         cluster
     }

@@ -51,8 +51,7 @@ fn a_node_that_restarts_while_another_is_down_waits_only_for_the_possible_copies
 
 #[test]
 fn a_stopping_node_waits_for_a_second_copy_even_while_moves_are_paused() {
-    // No owner has reported a learner, so the founder has the only copy of every slot.
-    let mut cluster = TestCluster::of_three();
+    let mut cluster = TestCluster::unreplicated((0..3).map(options));
     cluster.commit(ClusterCommand::Admin(MetaCommand::SetSwitch {
         switch: Switch::SlotMoves,
         on: false,
