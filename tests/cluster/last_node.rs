@@ -39,11 +39,13 @@ fn shows(node: &Rollcall, service: &str, text: &str) -> bool {
     reply.status == 200 && reply.body.contains(text)
 }
 
+/// A raw client acknowledges pushes only while the test reads, so the node may send the same push again.
 fn assert_versions_grow(lists: &[List]) {
-    let mut versions = BTreeMap::new();
+    let mut latest = BTreeMap::new();
     for list in lists {
-        let previous = versions.insert(&list.data_id, list.version);
-        assert!(previous < Some(list.version), "{list:?} after {previous:?}");
+        let previous = latest.insert(&list.data_id, list);
+        let is_in_order = previous.is_none_or(|it| it.version < list.version || it == list);
+        assert!(is_in_order, "{list:?} after {previous:?}");
     }
 }
 
