@@ -20,7 +20,7 @@ const PEER_PORT: u16 = 9614;
 /// A small slot table settles in seconds, even in an unoptimized build.
 const FEW_SLOTS: u16 = 64;
 /// Timers that must not expire just because the host is busy. A test about one of them sets it.
-const LONG_TIMERS: [&str; 2] = ["session.idle_close_ms", "data.return_grace_ms"];
+const LONG_TIMERS: [&str; 1] = ["session.idle_close_ms"];
 const SECRET: &str = "correct-horse-battery-staple";
 
 /// The peer addresses, shared secret and settings of a three-node cluster.
