@@ -1,9 +1,9 @@
 //! Access keys and the permissions that they give clients and operators.
 
-mod demands;
-mod guessing;
 mod ownership;
+mod requirements;
 mod revocation;
+mod throttling;
 
 use rollcall_tests::access::{Key, add_key};
 use rollcall_tests::events::values;
@@ -45,7 +45,7 @@ fn grpc_client(node: &Rollcall, key: &Key) -> NacosGrpcClient {
 }
 
 #[test]
-fn who_registered_without_a_key_keeps_its_address_whoever_else_speaks_of_it() {
+fn an_anonymous_client_can_reregister_an_address_that_a_key_also_registered() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
     add_key(&node, "anonymous", &["--publish", "*"]);
     let secret = add_key(&node, "orders", &["--publish", "orders"]);
@@ -53,7 +53,7 @@ fn who_registered_without_a_key_keeps_its_address_whoever_else_speaks_of_it() {
         let path = format!("/nacos/v1/ns/instance?serviceName={service}&ip=10.0.0.1&port=80");
         http::request(node.nacos(), "POST", &format!("{path}{shown}"), None).status
     };
-    eventually("keys count", || register("shop", "") == 200);
+    eventually("the keys apply", || register("shop", "") == 200);
 
     let shown = format!("&username=orders&password={secret}");
     assert_eq!(register("shop", &shown), 200);
@@ -62,7 +62,7 @@ fn who_registered_without_a_key_keeps_its_address_whoever_else_speaks_of_it() {
 }
 
 #[test]
-fn whoever_has_a_key_for_it_gives_orders_and_nobody_else() {
+fn admin_commands_need_the_token_or_a_key_with_an_admin_role() {
     let options = Options::cores(1).set("admin.token", "the-first-of-all-tokens");
     let node = Rollcall::with(options);
     let ask = |path: &str, shown: &str| {

@@ -134,7 +134,7 @@ fn a_wrong_checksum_is_closed(cores: usize) {
 }
 on_one_and_two_cores!(a_wrong_checksum_is_closed);
 
-fn announced_bytes_are_no_memory(cores: usize) {
+fn a_declared_frame_length_reserves_no_memory(cores: usize) {
     let node = Rollcall::start(cores);
     let mut neighbour = Bystander::connect(&node);
     let frame = Frame::request(1, "a.Class", vec![0; 6 << 20]).encode();
@@ -152,33 +152,33 @@ fn announced_bytes_are_no_memory(cores: usize) {
         "200 announced frames of 6 MiB took {grown} KiB"
     );
 }
-on_one_and_two_cores!(announced_bytes_are_no_memory);
+on_one_and_two_cores!(a_declared_frame_length_reserves_no_memory);
 
-fn a_class_nobody_knows_is_a_server_exception(cores: usize) {
+fn an_unknown_class_is_a_server_exception(cores: usize) {
     is_answered(cores, SERVER_EXCEPTION, |frame| {
         frame.class = "com.example.Unknown".into()
     });
 }
-on_one_and_two_cores!(a_class_nobody_knows_is_a_server_exception);
+on_one_and_two_cores!(an_unknown_class_is_a_server_exception);
 
 fn an_unknown_codec_is_a_deserialize_exception(cores: usize) {
     is_answered(cores, DESERIALIZE_EXCEPTION, |frame| frame.codec = 77);
 }
 on_one_and_two_cores!(an_unknown_codec_is_a_deserialize_exception);
 
-fn a_body_cut_short_is_a_deserialize_exception(cores: usize) {
+fn a_truncated_body_is_a_deserialize_exception(cores: usize) {
     is_answered(cores, DESERIALIZE_EXCEPTION, |frame| {
         frame.content.truncate(frame.content.len() / 2)
     });
 }
-on_one_and_two_cores!(a_body_cut_short_is_a_deserialize_exception);
+on_one_and_two_cores!(a_truncated_body_is_a_deserialize_exception);
 
-fn lists_in_lists_without_end_are_a_deserialize_exception(cores: usize) {
+fn deeply_nested_lists_are_a_deserialize_exception(cores: usize) {
     is_answered(cores, DESERIALIZE_EXCEPTION, |frame| {
         frame.content = b"Vl\x00\x00\x00\x01".repeat(100_000)
     });
 }
-on_one_and_two_cores!(lists_in_lists_without_end_are_a_deserialize_exception);
+on_one_and_two_cores!(deeply_nested_lists_are_a_deserialize_exception);
 
 fn a_list_of_two_billion_is_a_deserialize_exception(cores: usize) {
     is_answered(cores, DESERIALIZE_EXCEPTION, |frame| {
@@ -194,12 +194,12 @@ fn a_class_of_two_billion_fields_is_a_deserialize_exception(cores: usize) {
 }
 on_one_and_two_cores!(a_class_of_two_billion_fields_is_a_deserialize_exception);
 
-fn class_definitions_without_end_are_a_deserialize_exception(cores: usize) {
+fn too_many_class_definitions_are_a_deserialize_exception(cores: usize) {
     is_answered(cores, DESERIALIZE_EXCEPTION, |frame| {
         frame.content = b"O\x91a\x90".repeat(100_000)
     });
 }
-on_one_and_two_cores!(class_definitions_without_end_are_a_deserialize_exception);
+on_one_and_two_cores!(too_many_class_definitions_are_a_deserialize_exception);
 
 fn a_reference_to_nothing_is_a_deserialize_exception(cores: usize) {
     is_answered(cores, DESERIALIZE_EXCEPTION, |frame| {
@@ -230,7 +230,7 @@ fn four_bytes_for_one_character_are_a_deserialize_exception(cores: usize) {
             .content
             .windows(6)
             .position(|bytes| bytes == b"\x05value")
-            .expect("the string is in there");
+            .expect("the encoded string");
         frame
             .content
             .splice(value..value + 6, b"\x02\xf0\x9f\x98\x80".iter().copied());
@@ -238,7 +238,7 @@ fn four_bytes_for_one_character_are_a_deserialize_exception(cores: usize) {
 }
 on_one_and_two_cores!(four_bytes_for_one_character_are_a_deserialize_exception);
 
-fn a_registration_without_a_version_is_refused_for_good(cores: usize) {
+fn a_registration_without_a_version_is_refused_permanently(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
     let mut request = client.request(
@@ -251,7 +251,7 @@ fn a_registration_without_a_version_is_refused_for_good(cores: usize) {
         .content
         .windows(9)
         .position(|bytes| bytes == version)
-        .expect("the version is in there");
+        .expect("the encoded version");
     request.content.splice(at..at + 9, [b'N']);
 
     client.send_bytes(&request.encode());
@@ -262,9 +262,9 @@ fn a_registration_without_a_version_is_refused_for_good(cores: usize) {
         "{answer:?}"
     );
 }
-on_one_and_two_cores!(a_registration_without_a_version_is_refused_for_good);
+on_one_and_two_cores!(a_registration_without_a_version_is_refused_permanently);
 
-fn an_unknown_event_type_is_refused_for_good(cores: usize) {
+fn an_unknown_event_type_is_refused_permanently(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
     let mut request = client.request(&Registration::new("bad", "p").publish(Some(&[])));
@@ -272,7 +272,7 @@ fn an_unknown_event_type_is_refused_for_good(cores: usize) {
         .content
         .windows(8)
         .position(|bytes| bytes == b"REGISTER")
-        .expect("the type is in there");
+        .expect("the encoded type");
     request
         .content
         .splice(at..at + 8, b"DISTURBS".iter().copied());
@@ -282,7 +282,7 @@ fn an_unknown_event_type_is_refused_for_good(cores: usize) {
     let answer = client.registered(request.id);
     assert!(answer.success && answer.refused, "{answer:?}");
 }
-on_one_and_two_cores!(an_unknown_event_type_is_refused_for_good);
+on_one_and_two_cores!(an_unknown_event_type_is_refused_permanently);
 
 fn unknown_fields_of_unknown_classes_are_skipped(cores: usize) {
     use rollcall_tests::hessian::Value;
@@ -305,7 +305,7 @@ fn unknown_fields_of_unknown_classes_are_skipped(cores: usize) {
 }
 on_one_and_two_cores!(unknown_fields_of_unknown_classes_are_skipped);
 
-fn a_response_nobody_asked_for_is_ignored(cores: usize) {
+fn an_unsolicited_response_is_ignored(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
     let unasked = Frame::request(4_711, "", Vec::new());
@@ -323,11 +323,11 @@ fn a_response_nobody_asked_for_is_ignored(cores: usize) {
 
     client.heartbeat();
 }
-on_one_and_two_cores!(a_response_nobody_asked_for_is_ignored);
+on_one_and_two_cores!(an_unsolicited_response_is_ignored);
 
 /// A client whose message exceeds the frame limit keeps reconnecting for as long as it runs.
 #[test]
-fn a_client_that_announces_too_much_costs_one_line_and_little_else() {
+fn repeated_oversized_frames_are_logged_once_and_use_little_cpu() {
     let node = Rollcall::start(1);
     let mut neighbour = Bystander::connect(&node);
     let announced = heartbeat_with(18, &(9_i32 << 20).to_be_bytes());
@@ -343,7 +343,7 @@ fn a_client_that_announces_too_much_costs_one_line_and_little_else() {
 
     let message =
         "invalid frame; closing the connection (repeats from this address are counted, not logged)";
-    eventually("it is logged", || !node.logged(message).is_empty());
+    eventually("the refusal is logged", || !node.logged(message).is_empty());
     let told = node.logged(message);
     assert_eq!(told.len(), 1, "{told:?}");
     let line = told[0].to_string();

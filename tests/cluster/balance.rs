@@ -45,11 +45,9 @@ impl Provider {
     }
 
     fn has_lost_its_server(&self) -> bool {
-        self.socket.set_nonblocking(true).expect("a socket of ours");
+        self.socket.set_nonblocking(true).expect("a socket");
         let is_over = matches!(self.socket.peek(&mut [0]), Ok(0));
-        self.socket
-            .set_nonblocking(false)
-            .expect("a socket of ours");
+        self.socket.set_nonblocking(false).expect("a socket");
         is_over
     }
 
@@ -69,7 +67,7 @@ fn named(node: &Rollcall) -> Vec<SocketAddr> {
 }
 
 #[test]
-fn a_new_node_gets_its_part_of_the_clients_each_moves_once_and_nobody_is_shown_less() {
+fn a_new_node_gets_its_share_of_clients_with_one_move_each_and_no_list_shrinks() {
     let cluster = Cluster::new().set("session.balance_after_ms", 1_000);
     let mut nodes = cluster.start_all();
     let server = |number: usize| nodes[number % 3].addresses.bolt;
@@ -191,7 +189,7 @@ fn smart_reload_on_any_node_pairs_heavy_nodes_with_light_ones() {
 }
 
 #[test]
-fn a_small_cluster_becomes_even_by_itself() {
+fn a_small_cluster_balances_its_connections_automatically() {
     let cluster = Cluster::new().set("session.balance_after_ms", 1_000);
     let nodes = cluster.start_all_with_nacos();
 

@@ -18,7 +18,10 @@ fn publish_big(client: &mut RawClient, name: &str, version: i64, letter: char) {
 }
 
 /// Reads pushes until one has arrived in each length range. Returns their lengths.
-fn hears<const N: usize>(client: &mut RawClient, ranges: [Range<usize>; N]) -> [usize; N] {
+fn wait_for_pushes<const N: usize>(
+    client: &mut RawClient,
+    ranges: [Range<usize>; N],
+) -> [usize; N] {
     let mut heard = [0; N];
     while heard.contains(&0) {
         let length = client.push("ReceivedData").content.len();
@@ -33,7 +36,7 @@ fn hears<const N: usize>(client: &mut RawClient, ranges: [Range<usize>; N]) -> [
 
 /// Three publishers of 7 MiB each and a reader limited to 3 MiB/s. The list and another service
 /// change during the transfer.
-fn a_list_of_21_mib_reaches_a_slow_reader_and_cuts_nobody(cores: usize) {
+fn a_list_of_21_mib_reaches_a_slow_reader_without_a_disconnect(cores: usize) {
     let node = Rollcall::start(cores);
     let mut publishers: Vec<_> = (0..3).map(|_| node.client()).collect();
     for (number, publisher) in publishers.iter_mut().enumerate() {
@@ -48,7 +51,7 @@ fn a_list_of_21_mib_reaches_a_slow_reader_and_cuts_nobody(cores: usize) {
     let fast = readers.len() - 1;
     let mut long = 0;
     for reader in &mut readers[..fast] {
-        [long] = hears(reader, [FULL]);
+        [long] = wait_for_pushes(reader, [FULL]);
     }
 
     let mut other = node.client();
@@ -60,14 +63,14 @@ fn a_list_of_21_mib_reaches_a_slow_reader_and_cuts_nobody(cores: usize) {
 
     let longer = long + change.len()..22 * MIB;
     for reader in &mut readers {
-        hears(reader, [longer.clone(), change.len()..MIB]);
+        wait_for_pushes(reader, [longer.clone(), change.len()..MIB]);
     }
     assert_eq!(
         node.metric("rollcall_connections_closed_total{reason=\"slow_reader\"}"),
         0
     );
 }
-on_one_and_two_cores!(a_list_of_21_mib_reaches_a_slow_reader_and_cuts_nobody);
+on_one_and_two_cores!(a_list_of_21_mib_reaches_a_slow_reader_without_a_disconnect);
 
 fn with_small_limit() -> Options {
     let options = Options::cores(1).with_nacos();
@@ -122,7 +125,7 @@ fn a_list_is_full_when_its_largest_encoding_is() {
 }
 
 #[test]
-fn a_small_registration_with_a_huge_json_list_is_refused_for_good() {
+fn a_small_registration_with_a_huge_json_list_is_refused_permanently() {
     let node = Rollcall::start(1);
     let name = "\u{1}".repeat(1_000);
     let registration = Registration::new("shop", "p").zone(&name).app(&name);

@@ -22,7 +22,7 @@ fn listed(node: &Rollcall, data_id: &str, count: usize) -> Vec<Text> {
     strings
 }
 
-fn a_close_never_buries_who_was_accepted_before_it(cores: usize) {
+fn the_close_of_a_newer_connection_does_not_hide_a_publisher_on_an_older_one(cores: usize) {
     let node = Rollcall::start(cores);
     let mut observer = observer_of(&node, "claims");
     let mut living = Vec::new();
@@ -32,7 +32,7 @@ fn a_close_never_buries_who_was_accepted_before_it(cores: usize) {
         let mut second = node.client_on_core(cores - 1);
         publish(&mut second, "claims", &name, "old");
         second.close();
-        eventually("the close is heard", || {
+        eventually("the close is handled", || {
             node.metric("rollcall_connections") == 2 + number
         });
 
@@ -45,9 +45,9 @@ fn a_close_never_buries_who_was_accepted_before_it(cores: usize) {
         .collect();
     observer.list_until(|list| list.strings() == all);
 }
-on_one_and_two_cores!(a_close_never_buries_who_was_accepted_before_it);
+on_one_and_two_cores!(the_close_of_a_newer_connection_does_not_hide_a_publisher_on_an_older_one);
 
-fn who_died_with_the_node_and_came_back_under_another_id_is_listed_once(cores: usize) {
+fn a_publisher_that_returns_with_a_new_id_after_a_crash_is_listed_once(cores: usize) {
     let mut node = Rollcall::start(cores);
     let mut provider = node.client();
     publish(&mut provider, "site", "first life", "10.0.0.1:12200");
@@ -64,4 +64,4 @@ fn who_died_with_the_node_and_came_back_under_another_id_is_listed_once(cores: u
         ["10.0.0.1:12200", "10.0.0.1:12201"]
     );
 }
-on_one_and_two_cores!(who_died_with_the_node_and_came_back_under_another_id_is_listed_once);
+on_one_and_two_cores!(a_publisher_that_returns_with_a_new_id_after_a_crash_is_listed_once);

@@ -70,8 +70,8 @@ fn every_reading_command_prints_json_at_every_http_port() {
     let node = Rollcall::with(Options::cores(1).with_nacos().set("admin.token", TOKEN));
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (token, large) = (folder.path().join("token"), folder.path().join("large"));
-    fs::write(&token, format!("\u{feff}{TOKEN}\r\n")).expect("a file of ours");
-    fs::write(&large, "a".repeat(900_000)).expect("a file of ours");
+    fs::write(&token, format!("\u{feff}{TOKEN}\r\n")).expect("a writable file");
+    fs::write(&large, "a".repeat(900_000)).expect("a writable file");
     let addresses = node.addresses;
     http::request(
         addresses.session,
@@ -129,7 +129,7 @@ fn a_command_finds_the_node_in_its_configuration_from_any_directory() {
          [tls]\ncertificate = \"tls/operator.pem\"\nkey = \"operator.key\"\nauthority = \"nodes-ca.pem\"\nhttp = \"require\"\n",
         meta.port()
     );
-    fs::write(&file, text).expect("a file of ours");
+    fs::write(&file, text).expect("a writable file");
     let configured = |line| {
         let mut command = rollcall(line);
         command.env("ROLLCALL_CONFIG", &file).current_dir("/");
@@ -230,6 +230,8 @@ fn signals_reach_all_processes_of_the_command_and_its_exit_code_is_returned() {
         );
         // The pipe closes only when the last process of the command has ended.
         assert_eq!(printed.next(), None);
-        eventually("it is deregistered", || !is_listed(session, "10.0.0.1:80"));
+        eventually("the provider is removed", || {
+            !is_listed(session, "10.0.0.1:80")
+        });
     }
 }

@@ -48,7 +48,7 @@ impl<'a> Operator<'a> {
     fn run(self, line: &str, input: &[u8]) -> Output {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let file = directory.path().join("INPUT");
-        std::fs::write(&file, input).expect("a file of ours");
+        std::fs::write(&file, input).expect("a writable file");
         let cli = Cli::line(line).at(self.node.addresses.meta);
         let mut command = cli.token(self.token).command();
         command.current_dir(directory.path());

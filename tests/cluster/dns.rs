@@ -29,7 +29,7 @@ fn refusals(node: &Rollcall, kind: &str) -> u64 {
 }
 
 #[test]
-fn the_letters_of_a_question_come_back_as_they_were_written() {
+fn a_response_preserves_the_case_of_the_question() {
     let (node, dns) = DnsPort::start(Options::cores(1));
     let mut client = node.client();
     publish(&mut client, "shop", &["10.0.0.1:80"]);
@@ -85,7 +85,7 @@ fn a_cluster_resolves_every_spelling_and_keeps_similar_names_apart() {
     eventually("the ancestor exists", || {
         dns.code("EXAMPLE.echo.rollcall") == NoError
     });
-    eventually("another name does not", || {
+    eventually("another name does not exist", || {
         dns.code("xample.echo.rollcall") == NXDomain
     });
 }
@@ -174,7 +174,7 @@ fn pipelined_queries_are_all_answered_after_the_client_stops_sending() {
 }
 
 #[test]
-fn a_name_stops_resolving_with_the_right_and_hidden_services_do_not_show() {
+fn a_name_stops_resolving_without_permission_and_hidden_services_do_not_leak() {
     let (node, dns) = DnsPort::start(Options::cores(1));
     let mut client = node.client();
     for service in ["shop", "com.example.Echo", "hidden.end"] {
@@ -193,7 +193,9 @@ fn a_name_stops_resolving_with_the_right_and_hidden_services_do_not_show() {
     allow("com.*,end");
 
     assert_eq!(names.map(|it| dns.code(it)), [Refused; 3]);
-    eventually("they are counted", || refusals(&node, "denied") >= 3);
+    eventually("the refusals are counted", || {
+        refusals(&node, "denied") >= 3
+    });
     assert_eq!(dns.code("missing.rollcall"), Refused);
     assert_eq!(dns.code("end.rollcall"), NXDomain);
     assert_eq!(dns.code("echo.rollcall"), NoError);
@@ -247,7 +249,7 @@ fn answers_obey_overrides_weights_and_the_protect_threshold() {
 }
 
 #[test]
-fn one_client_with_many_unknown_names_keeps_nobody_from_an_answer() {
+fn a_flood_of_unknown_names_does_not_block_other_queries() {
     let (node, dns) = DnsPort::start(Options::cores(1));
     let mut client = node.client();
     let flooder = UdpSocket::bind("127.0.0.1:0").expect("a free port");
@@ -267,7 +269,7 @@ fn one_client_with_many_unknown_names_keeps_nobody_from_an_answer() {
 }
 
 #[test]
-fn clients_that_do_not_read_hold_little_memory_and_keep_nobody_out() {
+fn clients_that_do_not_read_use_little_memory_and_block_no_others() {
     let (node, dns) = DnsPort::start(Options::cores(1));
     let mut client = node.client();
     let values: Vec<_> = (0..100).map(|it| format!("{it:01000}")).collect();
@@ -314,5 +316,7 @@ fn connections_and_queries_beyond_a_limit_are_refused_and_counted() {
 
     let padded = [&query[..], &[0; 2_000]].concat();
     assert_eq!(dns.exchange(&padded)[3], 1, "FORMERR");
-    eventually("it is counted", || refusals(&node, "malformed") > 0);
+    eventually("the refusal is counted", || {
+        refusals(&node, "malformed") > 0
+    });
 }

@@ -18,7 +18,7 @@ use serde_json::Value as Json;
 
 const PAIRS: usize = 100;
 
-fn a_drain_pushes_nothing_and_ends_with_exit_code_0(cores: usize) {
+fn a_drain_pushes_nothing_and_exits_with_code_0(cores: usize) {
     let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 2_000));
     let mut publishers: Vec<_> = (0..PAIRS).map(|_| node.client()).collect();
     let mut subscribers: Vec<_> = (0..PAIRS).map(|_| node.client()).collect();
@@ -48,12 +48,12 @@ fn a_drain_pushes_nothing_and_ends_with_exit_code_0(cores: usize) {
     let first = ends
         .iter()
         .min()
-        .expect("there are some")
+        .expect("a close time")
         .duration_since(started);
     let last = ends
         .iter()
         .max()
-        .expect("there are some")
+        .expect("a close time")
         .duration_since(started);
     assert!(
         last - first > Duration::from_millis(500),
@@ -61,9 +61,9 @@ fn a_drain_pushes_nothing_and_ends_with_exit_code_0(cores: usize) {
     );
     assert_eq!(node.wait_for_exit(CLOSE_TIMEOUT).code(), Some(0));
 }
-on_one_and_two_cores!(a_drain_pushes_nothing_and_ends_with_exit_code_0);
+on_one_and_two_cores!(a_drain_pushes_nothing_and_exits_with_code_0);
 
-fn a_node_without_clients_ends_at_once(cores: usize) {
+fn a_node_without_clients_exits_immediately(cores: usize) {
     // The drain outlasts the test, so the node must not wait for it.
     let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 600_000));
     let started = Instant::now();
@@ -76,16 +76,16 @@ fn a_node_without_clients_ends_at_once(cores: usize) {
         Duration::from_secs(2),
     );
 }
-on_one_and_two_cores!(a_node_without_clients_ends_at_once);
+on_one_and_two_cores!(a_node_without_clients_exits_immediately);
 
-fn a_second_signal_ends_at_once(cores: usize) {
+fn a_second_signal_stops_the_node_immediately(cores: usize) {
     let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 600_000));
     let mut clients: Vec<_> = (0..10).map(|_| node.client()).collect();
     clients
         .iter_mut()
         .for_each(|client| drop(client.heartbeat()));
     node.terminate();
-    lists_itself_no_more(&node);
+    wait_until_unlisted(&node);
 
     let started = Instant::now();
     node.terminate();
@@ -97,9 +97,9 @@ fn a_second_signal_ends_at_once(cores: usize) {
         Duration::from_secs(5),
     );
 }
-on_one_and_two_cores!(a_second_signal_ends_at_once);
+on_one_and_two_cores!(a_second_signal_stops_the_node_immediately);
 
-fn a_draining_node_lists_itself_no_more_and_takes_no_connection(cores: usize) {
+fn a_draining_node_leaves_the_server_list_and_refuses_connections(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 10_000));
     let mut clients: Vec<_> = (0..20).map(|_| node.client()).collect();
     clients
@@ -109,18 +109,18 @@ fn a_draining_node_lists_itself_no_more_and_takes_no_connection(cores: usize) {
     node.terminate();
     cpu::release();
 
-    lists_itself_no_more(&node);
-    eventually("a draining node takes no connection", || {
+    wait_until_unlisted(&node);
+    eventually("the draining node refuses connections", || {
         TcpStream::connect(node.addresses.bolt).is_err()
     });
     clients
         .iter_mut()
         .for_each(|client| drop(client.until_closed(CLOSE_TIMEOUT)));
 }
-on_one_and_two_cores!(a_draining_node_lists_itself_no_more_and_takes_no_connection);
+on_one_and_two_cores!(a_draining_node_leaves_the_server_list_and_refuses_connections);
 
-fn lists_itself_no_more(node: &Rollcall) {
-    eventually("a draining node lists itself no more", || {
+fn wait_until_unlisted(node: &Rollcall) {
+    eventually("the draining node is unlisted", || {
         http::get(node.addresses.session, "/api/servers/query")
             .body
             .is_empty()

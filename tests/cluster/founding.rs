@@ -55,7 +55,7 @@ fn the_lists_of_a_standalone_node_seed_the_cluster_that_it_founds() {
 }
 
 #[test]
-fn a_leader_with_another_number_of_copies_keeps_the_clusters_and_reports_the_difference() {
+fn a_leader_with_another_replica_count_keeps_that_of_the_cluster_and_reports_it() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     wait_until_settled(&nodes);

@@ -64,8 +64,8 @@ fn a_protocol_error_gets_goaway_with_its_code_and_is_logged() {
     client.send(PING, 0, 0, &[0; 7]);
 
     assert_eq!(client.go_away(), Some((last_call, FRAME_SIZE_ERROR)));
-    eventually("it is counted", || node.metric(REFUSED) == 1);
-    eventually("it is logged", || {
+    eventually("the refusal is counted", || node.metric(REFUSED) == 1);
+    eventually("the refusal is logged", || {
         lines_with(&node, "invalid HTTP/2 frame size") > 0
     });
 }
@@ -132,7 +132,7 @@ fn a_call_that_is_not_served_gets_the_status_of_the_specification() {
     }
 
     client.check_health();
-    eventually("all are counted", || {
+    eventually("all refusals are counted", || {
         node.metric(REFUSED) == cases.len() as u64
     });
 }
@@ -168,10 +168,10 @@ fn a_flood_of_control_frames_or_resets_closes_only_its_connection() {
         );
     }
 
-    eventually("it is logged", || {
+    eventually("the refusal is logged", || {
         lines_with(&node, "too many HTTP/2 control frames") > 0
     });
-    eventually("all are counted", || {
+    eventually("all refusals are counted", || {
         node.metric(REFUSED) == floods.len() as u64
     });
 }
@@ -199,7 +199,7 @@ fn incomplete_messages_count_against_the_limit_of_the_core() {
     assert!(client.end_of(calls[0]).has_field("grpc-status", "8"));
     client.check_health();
     eventually("the memory is free", || node.metric(INCOMPLETE) == 0);
-    eventually("it is logged", || {
+    eventually("the refusal is logged", || {
         lines_with(&node, "exceed this core's memory limit") > 0
     });
     assert!(node.metric(REFUSED) >= calls.len() as u64);
@@ -214,11 +214,11 @@ fn a_client_that_reads_nothing_holds_one_list_however_often_it_queries() {
     let instance = json!({"ip": "10.0.0.1", "port": 80, "metadata": metadata});
     assert_eq!(provider.register("shop", &instance)["resultCode"], 200);
     let query = json!({"serviceName": "shop"});
-    eventually("it is listed", || {
+    eventually("the instance is listed", || {
         let list = NacosGrpcClient::connect(node.nacos_grpc()).call("ServiceQueryRequest", &query);
         list["serviceInfo"]["hosts"][0].is_object()
     });
-    eventually("that list is sent", || node.metric(UNSENT) == 0);
+    eventually("the list is sent", || node.metric(UNSENT) == 0);
     let mut client = FrameClient::connect(node.nacos_grpc(), ZERO_WINDOW);
     let first = client.start_call("ServiceQueryRequest", &query);
     eventually("the unread list is counted", || {
@@ -295,8 +295,8 @@ fn grpc_connections_on_both_ports_share_the_connection_limit_of_bolt() {
     let _refused = std::net::TcpStream::connect(node.nacos_grpc());
 
     let counter = "rollcall_connections_refused_total{reason=\"total_limit\"}";
-    eventually("it is counted", || node.metric(counter) == 1);
-    eventually("it is logged", || {
+    eventually("the refusal is counted", || node.metric(counter) == 1);
+    eventually("the refusal is logged", || {
         lines_with(&node, "3 connections are open") > 0
     });
 }

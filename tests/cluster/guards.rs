@@ -498,7 +498,7 @@ fn wrong_secrets_slow_the_next_guess() {
 }
 
 #[test]
-fn a_demand_for_tls_holds_on_every_port() {
+fn a_tls_requirement_applies_to_every_port() {
     let certificates = Certificates::new();
     let options = Options::cores(2)
         .set("tls.bolt", "require")
@@ -511,7 +511,9 @@ fn a_demand_for_tls_holds_on_every_port() {
     for port in [registry.ports.bolt, registry.ports.grpc] {
         let before = registry.node.metric(closed);
         assert!(clients::send(port, "GET", "/", "", "").is_err());
-        eventually("it is counted", || registry.node.metric(closed) > before);
+        eventually("the refusal is counted", || {
+            registry.node.metric(closed) > before
+        });
     }
     for (_, entry) in Entry::all()
         .filter(|(_, entry)| matches!(entry, Entry::NacosHttp { .. } | Entry::V1 { .. }))

@@ -93,7 +93,7 @@ fn a_standalone_node_is_unready_while_a_core_is_stalled() {
 }
 
 #[test]
-fn a_node_that_no_peer_can_reach_is_never_ready_and_harms_nobody() {
+fn an_unreachable_node_is_never_ready_and_does_not_affect_its_peers() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all();
     let mut first = publisher(&nodes[0], "first");
@@ -105,11 +105,11 @@ fn a_node_that_no_peer_can_reach_is_never_ready_and_harms_nobody() {
     let astray = Rollcall::launch(options.set("cluster.advertise", nowhere));
     cpu::release();
 
-    eventually("it listens", || {
+    eventually("the node listens", || {
         TcpStream::connect(astray.addresses.session).is_ok()
     });
     let label = format!("astray ({nowhere}) is unready");
-    eventually("the others report it", || {
+    eventually("a peer reports the unready node", || {
         assert!(!is_ready(&astray), "no peer can reach it");
         status(&nodes[0]).text.contains(&label)
     });
@@ -118,7 +118,7 @@ fn a_node_that_no_peer_can_reach_is_never_ready_and_harms_nobody() {
     assert!(!is_ready(&astray));
     for node in &nodes {
         assert!(is_ready(node));
-        eventually("it is not named", || named_servers(node).len() == 3);
+        eventually("the node is unlisted", || named_servers(node).len() == 3);
     }
 }
 
@@ -186,11 +186,11 @@ fn the_last_node_serves_http_clients_and_checks_persistent_instances() {
     for backend in &backends {
         let port = backend.local_addr().expect("a bound socket").port();
         let instance = format!("serviceName=stored&ip={ip}&port={port}&ephemeral=false");
-        eventually("it is stored", || {
+        eventually("the instance is stored", || {
             send("POST", &format!("/nacos/v1/ns/instance?{instance}")).body == "ok"
         });
     }
-    eventually("all are listed", || healthy("stored") == Some(12));
+    eventually("all instances are listed", || healthy("stored") == Some(12));
 
     nodes[1..].iter_mut().for_each(Rollcall::kill_now);
     backends.truncate(1);

@@ -240,7 +240,7 @@ fn the_history_outlives_an_owner_and_any_node_shows_acknowledgements() {
     check_acknowledgements(&nodes);
 
     nodes[0].kill_now();
-    eventually("the dead node is not asked any more", || {
+    eventually("the dead node is no longer queried", || {
         let reply = http::get(nodes[1].addresses.meta, "/api/history?limit=1");
         reply.status == 200 && reply.json()["unanswered"] == json!([])
     });
@@ -277,7 +277,7 @@ fn check_acknowledgements(nodes: &[Rollcall]) {
         "instance offline shop 10.0.0.3:80",
         None,
     );
-    eventually("it is behind", || subscriber()["isCurrent"] == false);
+    eventually("the subscriber lags", || subscriber()["isCurrent"] == false);
     assert_eq!(
         subscriber()["acknowledgedVersion"],
         before["acknowledgedVersion"]

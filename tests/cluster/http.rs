@@ -18,13 +18,13 @@ fn bolt_of(node: &Rollcall) -> String {
     node.addresses.bolt.to_string()
 }
 
-fn good_json(server: SocketAddr, path: &str) -> serde_json::Value {
+fn get_json_ok(server: SocketAddr, path: &str) -> serde_json::Value {
     let reply = get(server, path);
     assert_eq!(reply.status, 200, "{path}: {reply:?}");
     reply.json()
 }
 
-fn clients_are_told_the_session_as_they_parse_it(cores: usize) {
+fn the_server_list_has_the_format_that_clients_parse(cores: usize) {
     let node = Rollcall::start(cores);
     let session = node.addresses.session;
 
@@ -43,7 +43,7 @@ fn clients_are_told_the_session_as_they_parse_it(cores: usize) {
     );
     assert_eq!(reply.header("content-encoding"), None);
     assert_eq!(
-        good_json(session, "/api/servers/query.json"),
+        get_json_ok(session, "/api/servers/query.json"),
         serde_json::json!([bolt_of(&node)])
     );
     assert_eq!(get(session, "/api/servers/alive").body, "OK");
@@ -58,7 +58,7 @@ fn clients_are_told_the_session_as_they_parse_it(cores: usize) {
         .parse::<u32>()
         .expect("a number");
 }
-on_one_and_two_cores!(clients_are_told_the_session_as_they_parse_it);
+on_one_and_two_cores!(the_server_list_has_the_format_that_clients_parse);
 
 fn a_zone_without_servers_gets_all_nodes(cores: usize) {
     let node = Rollcall::start(cores);
@@ -77,7 +77,7 @@ fn a_zone_without_servers_gets_all_nodes(cores: usize) {
 }
 on_one_and_two_cores!(a_zone_without_servers_gets_all_nodes);
 
-fn every_role_is_healthy_when_the_node_says_it_is_ready(cores: usize) {
+fn every_role_is_healthy_once_the_node_is_ready(cores: usize) {
     let node = Rollcall::start(cores);
 
     for server in [
@@ -85,15 +85,15 @@ fn every_role_is_healthy_when_the_node_says_it_is_ready(cores: usize) {
         node.addresses.meta,
         node.addresses.data,
     ] {
-        assert_eq!(good_json(server, "/health/check")["success"], true);
+        assert_eq!(get_json_ok(server, "/health/check")["success"], true);
     }
     assert_eq!(
         get(node.addresses.session, "/api/servers/query").body,
         bolt_of(&node),
-        "and its list is complete"
+        "the server list is complete"
     );
 }
-on_one_and_two_cores!(every_role_is_healthy_when_the_node_says_it_is_ready);
+on_one_and_two_cores!(every_role_is_healthy_once_the_node_is_ready);
 
 fn the_digests_count_what_is_registered(cores: usize) {
     let node = Rollcall::start(cores);
@@ -110,7 +110,7 @@ fn the_digests_count_what_is_registered(cores: usize) {
         node.counts(),
         "Subscriber count: 1, Publisher count: 1, Watcher count: 1"
     );
-    let of_service = good_json(
+    let of_service = get_json_ok(
         session,
         &format!("/digest/all/data/query?dataInfoId={counted}"),
     );
@@ -120,7 +120,7 @@ fn the_digests_count_what_is_registered(cores: usize) {
     let of_connection = post(session, "/digest/all/connect/query", &asked).json();
     assert_eq!(of_connection["PUB"][0]["dataId"], "counted");
     assert_eq!(of_connection["WAT"][0]["registerId"], "c");
-    let ids = good_json(session, "/digest/getDataInfoIdList");
+    let ids = get_json_ok(session, "/digest/getDataInfoIdList");
     assert!(
         ids.as_array()
             .expect("a list")
@@ -129,7 +129,7 @@ fn the_digests_count_what_is_registered(cores: usize) {
     );
     let datum =
         "/digest/datum/query?dataId=counted&group=DEFAULT_GROUP&instanceId=DEFAULT_INSTANCE_ID";
-    let datum = good_json(data, datum);
+    let datum = get_json_ok(data, datum);
     assert_eq!(
         datum["DefaultDataCenter"]["pubMap"]["p"]["dataId"],
         "counted"
@@ -141,13 +141,13 @@ fn the_digests_count_what_is_registered(cores: usize) {
     );
 
     drop(client);
-    eventually("everything left with its connection", || {
+    eventually("all registrations are removed", || {
         node.counts() == "Subscriber count: 0, Publisher count: 0, Watcher count: 0"
     });
 }
 on_one_and_two_cores!(the_digests_count_what_is_registered);
 
-fn connections_tell_their_facts(cores: usize) {
+fn connection_details_show_the_address_core_application_and_counters(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client_on_core(cores - 1);
     client.register_ok(&Registration::new("facts", "s").subscribe("zone"));
@@ -164,21 +164,24 @@ fn connections_tell_their_facts(cores: usize) {
     assert_eq!(facts["subscribers"], 1);
     assert!(facts["receivedBytes"].as_u64() > Some(100), "{facts}");
 }
-on_one_and_two_cores!(connections_tell_their_facts);
+on_one_and_two_cores!(connection_details_show_the_address_core_application_and_counters);
 
-fn the_push_switch_is_told_where_it_is_asked(cores: usize) {
+fn the_session_and_meta_ports_report_the_push_switch(cores: usize) {
     let node = Rollcall::start(cores);
 
     for (stop, word) in [(true, "closed"), (false, "open")] {
         node.stop_pushes(stop);
         for server in [node.addresses.session, node.addresses.meta] {
-            assert_eq!(good_json(server, "/digest/pushSwitch")["pushSwitch"], word);
+            assert_eq!(
+                get_json_ok(server, "/digest/pushSwitch")["pushSwitch"],
+                word
+            );
         }
     }
 }
-on_one_and_two_cores!(the_push_switch_is_told_where_it_is_asked);
+on_one_and_two_cores!(the_session_and_meta_ports_report_the_push_switch);
 
-fn a_blacklisted_publisher_is_answered_well_and_not_stored(cores: usize) {
+fn a_blacklisted_publisher_gets_success_but_is_not_stored(cores: usize) {
     let node = Rollcall::start(cores);
     let list =
         r#"{"FORBIDDEN_PUB":{"IP_FULL":["127.0.0.1"]},"FORBIDDEN_SUB_BY_PREFIX":{"IP_FULL":[]}}"#;
@@ -193,9 +196,9 @@ fn a_blacklisted_publisher_is_answered_well_and_not_stored(cores: usize) {
 
     assert!(client.list().zones.is_empty());
 }
-on_one_and_two_cores!(a_blacklisted_publisher_is_answered_well_and_not_stored);
+on_one_and_two_cores!(a_blacklisted_publisher_gets_success_but_is_not_stored);
 
-fn what_makes_no_sense_is_refused_with_a_reason(cores: usize) {
+fn an_invalid_request_is_refused_with_a_reason(cores: usize) {
     let node = Rollcall::start(cores);
     let (session, meta) = (node.addresses.session, node.addresses.meta);
     let put = "/persistentData/put";
@@ -228,11 +231,11 @@ fn what_makes_no_sense_is_refused_with_a_reason(cores: usize) {
         assert_eq!(reply.status, status, "{reply:?}");
         assert!(
             !reply.body.is_empty() && !reply.body.contains("<html"),
-            "it says why: {reply:?}"
+            "no plain reason: {reply:?}"
         );
     }
 }
-on_one_and_two_cores!(what_makes_no_sense_is_refused_with_a_reason);
+on_one_and_two_cores!(an_invalid_request_is_refused_with_a_reason);
 
 fn the_root_of_every_http_port_leads_to_the_console(cores: usize) {
     let node = Rollcall::start(cores);
@@ -286,7 +289,7 @@ fn metrics_count_what_happens(cores: usize) {
 }
 on_one_and_two_cores!(metrics_count_what_happens);
 
-fn whoever_lists_everything_gets_all_of_it_while_others_are_pushed_to(cores: usize) {
+fn large_digests_are_complete_while_pushes_continue(cores: usize) {
     const SERVICES: usize = 150;
     const PUBLISHERS: usize = 600;
     let node = Rollcall::start(cores);
@@ -298,7 +301,7 @@ fn whoever_lists_everything_gets_all_of_it_while_others_are_pushed_to(cores: usi
         );
         provider.register_ok(&registration.publish(Some(&["value".into()])));
     }
-    let provided = good_json(node.addresses.session, "/connections/query").to_string();
+    let provided = get_json_ok(node.addresses.session, "/connections/query").to_string();
     let is_over = AtomicBool::new(false);
     let answers = AtomicUsize::new(0);
 
@@ -306,7 +309,7 @@ fn whoever_lists_everything_gets_all_of_it_while_others_are_pushed_to(cores: usi
         for _ in 0..8 {
             scope.spawn(|| {
                 while !is_over.load(Ordering::Relaxed) {
-                    let ids = good_json(node.addresses.data, "/digest/datum/getDataInfoIdList");
+                    let ids = get_json_ok(node.addresses.data, "/digest/datum/getDataInfoIdList");
                     let ids: BTreeSet<_> = ids
                         .as_array()
                         .expect("a list")
@@ -338,9 +341,9 @@ fn whoever_lists_everything_gets_all_of_it_while_others_are_pushed_to(cores: usi
         is_over.store(true, Ordering::Relaxed);
     });
 }
-on_one_and_two_cores!(whoever_lists_everything_gets_all_of_it_while_others_are_pushed_to);
+on_one_and_two_cores!(large_digests_are_complete_while_pushes_continue);
 
-fn an_http_port_survives_rubbish(cores: usize) {
+fn an_http_port_survives_malformed_requests(cores: usize) {
     let node = Rollcall::start(cores);
     let session = node.addresses.session;
 
@@ -352,4 +355,4 @@ fn an_http_port_survives_rubbish(cores: usize) {
 
     assert_eq!(get(session, "/api/servers/alive").body, "OK");
 }
-on_one_and_two_cores!(an_http_port_survives_rubbish);
+on_one_and_two_cores!(an_http_port_survives_malformed_requests);

@@ -3,7 +3,7 @@
 use rollcall_tests::heartbeats::Heartbeats;
 use rollcall_tests::{CLOSE_TIMEOUT, Options, Registration, Rollcall, cpu};
 
-fn a_silent_connection_is_closed_and_what_it_owned_goes(cores: usize) {
+fn an_idle_connection_is_closed_and_its_publishers_are_removed(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).set("session.idle_close_ms", 4_000));
     let mut lively = node.client();
     let heartbeats = Heartbeats::start(&lively);
@@ -19,4 +19,4 @@ fn a_silent_connection_is_closed_and_what_it_owned_goes(cores: usize) {
     assert!(lively.list().zones.is_empty());
     heartbeats.stop();
 }
-on_one_and_two_cores!(a_silent_connection_is_closed_and_what_it_owned_goes);
+on_one_and_two_cores!(an_idle_connection_is_closed_and_its_publishers_are_removed);

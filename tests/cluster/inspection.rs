@@ -172,6 +172,6 @@ fn stopped_pushes_and_missing_replicas_are_faults_and_a_rolling_update_waits() {
         probe.body.contains("rebalancing is paused") && nodes[..2].iter().all(is_replicated)
     });
     wait_for_output(&nodes[0], "moves resume", &[]);
-    eventually("its replicas are back", || is_replicated(&nodes[2]));
+    eventually("the replicas are restored", || is_replicated(&nodes[2]));
     wait_until_healthy(&nodes);
 }

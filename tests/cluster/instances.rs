@@ -220,7 +220,7 @@ fn any_node_pins_an_override_that_outlives_its_instance() {
     let mut restarted = nodes[0].client();
     restarted.register_ok(&Registration::new("shop", "again").publish(Some(&[Text::from(A)])));
     for index in 0..nodes.len() {
-        eventually("it returns offline", || {
+        eventually("the instance returns offline", || {
             state(index).contains("offline healthy 1 pinned")
         });
     }

@@ -30,9 +30,9 @@ struct Segment {
 /// The current segments of each shard, oldest first.
 fn segments(data_dir: &Path) -> Vec<Vec<Segment>> {
     let journal = data_dir.join("journal");
-    let current = fs::read(journal.join("current")).expect("the era that counts");
+    let current = fs::read(journal.join("current")).expect("the generation file");
     let CurrentGeneration { generation, cores } =
-        CurrentGeneration::decode(&current).expect("a sound one");
+        CurrentGeneration::decode(&current).expect("a valid file");
     (0..cores)
         .map(|shard| segments_of(&journal.join(format!("{generation}/{shard}")), shard))
         .collect()
@@ -40,7 +40,7 @@ fn segments(data_dir: &Path) -> Vec<Vec<Segment>> {
 
 fn segments_of(folder: &Path, shard: u16) -> Vec<Segment> {
     let manifest = fs::read(folder.join(JournalFile::Manifest.to_string())).expect("a manifest");
-    let manifest = Manifest::decode(&manifest).expect("a sound one");
+    let manifest = Manifest::decode(&manifest).expect("a valid file");
     let segments = manifest.segments.iter().map(|&segment| Segment {
         path: folder.join(JournalFile::Segment(segment).to_string()),
         expected: ExpectedSegment {
@@ -98,7 +98,7 @@ impl Segment {
 fn overwrite(path: &Path, at: u64, bytes: &[u8]) {
     let file = OpenOptions::new().write(true).open(path);
     let written = file.and_then(|file| file.write_all_at(bytes, at));
-    written.expect("nobody else has it open");
+    written.expect("the file is not in use");
 }
 
 /// The total size of the files under a directory. Tolerates files that are deleted concurrently.
@@ -150,7 +150,7 @@ fn a_second_node_on_the_same_directory_is_refused_with_the_pid_of_the_first(core
 }
 on_one_and_two_cores!(a_second_node_on_the_same_directory_is_refused_with_the_pid_of_the_first);
 
-fn an_orderly_stop_seals_the_journal_with_everybody_in_it(cores: usize) {
+fn a_graceful_stop_seals_the_journal_with_all_publishers(cores: usize) {
     let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 300));
     let services = services(50);
     let mut publisher = node.client();
@@ -177,10 +177,10 @@ fn an_orderly_stop_seals_the_journal_with_everybody_in_it(cores: usize) {
     lists.sort_by_key(|list| list.data_id.clone());
     let mut held = held;
     held.sort_by_key(|list| list.data_id.clone());
-    assert_eq!(lists, held, "the same under the same versions");
+    assert_eq!(lists, held, "lists and versions are unchanged");
     assert_eq!(node.logged(TORN).len() + node.logged(DAMAGED).len(), 0);
 }
-on_one_and_two_cores!(an_orderly_stop_seals_the_journal_with_everybody_in_it);
+on_one_and_two_cores!(a_graceful_stop_seals_the_journal_with_all_publishers);
 
 /// Appends a truncated fragment. Its declared length exceeds the bytes written but fits the block, as that of any real fragment does.
 fn append_torn_fragment(segment: &Segment) {
@@ -214,7 +214,7 @@ fn assert_damage_is_logged(node: &Rollcall, segment: &Segment, damaged: Range<u6
     assert_eq!(offset, Some(torn_at), "{torn}");
 }
 
-fn damage_and_a_torn_tail_cost_their_block_and_are_told(cores: usize) {
+fn damage_and_a_torn_tail_lose_only_their_block_and_are_logged(cores: usize) {
     let mut node = Rollcall::start(cores);
     let services = services(4_000);
     let value = "x".repeat(300);
@@ -226,7 +226,7 @@ fn damage_and_a_torn_tail_cost_their_block_and_are_told(cores: usize) {
     node.kill();
     drop(publisher);
     let segments = segments(node.data_dir()).into_iter().flatten();
-    let segment = segments.max_by_key(Segment::len).expect("there is one");
+    let segment = segments.max_by_key(Segment::len).expect("a segment");
     let len = segment.len();
     let damaged_at = BLOCK_BYTES as u64 * 3 / 2;
     let block_end = BLOCK_BYTES as u64 * 2;
@@ -266,7 +266,7 @@ fn damage_and_a_torn_tail_cost_their_block_and_are_told(cores: usize) {
     assert_eq!(
         node.logged(DAMAGED).len(),
         1,
-        "only the first start told of it"
+        "only the first start logs the damage"
     );
     let mut observer = node.client();
     observer.subscribe_all(&services);
@@ -275,9 +275,9 @@ fn damage_and_a_torn_tail_cost_their_block_and_are_told(cores: usize) {
         services.len()
     );
 }
-on_one_and_two_cores!(damage_and_a_torn_tail_cost_their_block_and_are_told);
+on_one_and_two_cores!(damage_and_a_torn_tail_lose_only_their_block_and_are_logged);
 
-fn a_damaged_manifest_header_or_word_on_the_era_costs_nobody(cores: usize) {
+fn a_damaged_manifest_header_or_generation_file_loses_no_publisher(cores: usize) {
     let mut node = Rollcall::start(cores);
     let services = services(50);
     let mut publisher = node.client();
@@ -322,9 +322,9 @@ fn a_damaged_manifest_header_or_word_on_the_era_costs_nobody(cores: usize) {
     node.restart();
     assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
 }
-on_one_and_two_cores!(a_damaged_manifest_header_or_word_on_the_era_costs_nobody);
+on_one_and_two_cores!(a_damaged_manifest_header_or_generation_file_loses_no_publisher);
 
-fn what_is_gone_from_a_data_directory_is_told_and_what_is_left_is_served(cores: usize) {
+fn missing_files_are_reported_and_the_remaining_data_is_served(cores: usize) {
     let mut node = Rollcall::start(cores);
     let services = services(50);
     node.client()
@@ -338,8 +338,8 @@ fn what_is_gone_from_a_data_directory_is_told_and_what_is_left_is_served(cores: 
     drop(publisher);
     cpu::release();
     let shard = node.data_dir().join("journal/0/0");
-    fs::write(shard.join("manifest"), b"").expect("a folder of ours");
-    fs::remove_file(node.data_dir().join("operators.redb")).expect("it was there");
+    fs::write(shard.join("manifest"), b"").expect("a writable folder");
+    fs::remove_file(node.data_dir().join("operators.redb")).expect("the path exists");
 
     node.restart();
 
@@ -361,16 +361,16 @@ fn what_is_gone_from_a_data_directory_is_told_and_what_is_left_is_served(cores: 
 
     // Remove a whole shard.
     node.kill_now();
-    fs::remove_dir_all(&shard).expect("it was there");
+    fs::remove_dir_all(&shard).expect("the path exists");
     node.restart();
     assert_eq!(node.metric("rollcall_journal_gaps"), 1);
     assert_eq!(
         node.metric("rollcall_operators_lost"),
         0,
-        "there are new ones"
+        "the settings file was recreated"
     );
 }
-on_one_and_two_cores!(what_is_gone_from_a_data_directory_is_told_and_what_is_left_is_served);
+on_one_and_two_cores!(missing_files_are_reported_and_the_remaining_data_is_served);
 
 fn a_data_directory_is_for_its_user_only(cores: usize) {
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -391,7 +391,7 @@ fn a_data_directory_is_for_its_user_only(cores: usize) {
                 & 0o777
         };
         assert_eq!(mode(&folder), 0o700, "{}", folder.display());
-        for entry in fs::read_dir(&folder).expect("a folder of ours") {
+        for entry in fs::read_dir(&folder).expect("a writable folder") {
             let path = entry.expect("an entry").path();
             match path.is_dir() {
                 true => folders.push(path),
@@ -402,7 +402,7 @@ fn a_data_directory_is_for_its_user_only(cores: usize) {
 }
 on_one_and_two_cores!(a_data_directory_is_for_its_user_only);
 
-fn a_crash_while_the_log_is_replaced_by_a_snapshot_costs_nobody(cores: usize) {
+fn a_crash_while_a_snapshot_replaces_the_log_loses_no_publisher(cores: usize) {
     let seed = Random::seed();
     println!("ROLLCALL_CRASH_SEED={seed}");
     let mut random = Random::new(seed);
@@ -454,7 +454,7 @@ fn a_crash_while_the_log_is_replaced_by_a_snapshot_costs_nobody(cores: usize) {
     assert!(snapshots > 0, "no log was replaced");
     assert_eq!(node.logged(DAMAGED).len(), 0);
 }
-on_one_and_two_cores!(a_crash_while_the_log_is_replaced_by_a_snapshot_costs_nobody);
+on_one_and_two_cores!(a_crash_while_a_snapshot_replaces_the_log_loses_no_publisher);
 
 fn versions_are_above_all_reserved_ones_though_the_clock_was_set_back_an_hour(cores: usize) {
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -469,7 +469,7 @@ fn versions_are_above_all_reserved_ones_though_the_clock_was_set_back_an_hour(co
     assert_eq!(
         (old.version, old.strings()),
         (version.wire(), vec!["before".into()]),
-        "as it was, and at once"
+        "the restored list is unchanged"
     );
 
     let mut last = version_limit.wire();
@@ -494,7 +494,7 @@ fn versions_are_above_all_reserved_ones_though_the_clock_was_set_back_an_hour(co
 }
 on_one_and_two_cores!(versions_are_above_all_reserved_ones_though_the_clock_was_set_back_an_hour);
 
-fn a_list_is_held_after_a_loss_of_power_until_its_publishers_are_back(cores: usize) {
+fn a_list_is_held_after_a_power_loss_until_its_publishers_reconnect(cores: usize) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (version, version_limit) = (clock_version(0), clock_version(60_000));
     write_journal(folder.path(), [7; 16], version, version_limit);
@@ -508,7 +508,7 @@ fn a_list_is_held_after_a_loss_of_power_until_its_publishers_are_back(cores: usi
     assert_eq!(
         observer.take_received_lists(),
         [],
-        "the disk may hold less than subscribers do"
+        "a possibly stale list was pushed"
     );
 
     let mut publisher = node.client();
@@ -518,12 +518,12 @@ fn a_list_is_held_after_a_loss_of_power_until_its_publishers_are_back(cores: usi
     assert_eq!(list.strings(), ["after"]);
     assert!(
         list.version > version_limit.wire(),
-        "whatever was shown last was not above {version_limit:?}"
+        "the version must exceed {version_limit:?}"
     );
 }
-on_one_and_two_cores!(a_list_is_held_after_a_loss_of_power_until_its_publishers_are_back);
+on_one_and_two_cores!(a_list_is_held_after_a_power_loss_until_its_publishers_reconnect);
 
-fn a_life_without_a_journal_leaves_none_that_is_outdated(cores: usize) {
+fn a_run_with_the_journal_off_deletes_the_stale_journal(cores: usize) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     write_journal(
         folder.path(),
@@ -532,7 +532,7 @@ fn a_life_without_a_journal_leaves_none_that_is_outdated(cores: usize) {
         clock_version(60_000),
     );
     // Even a damaged journal does not prevent the start.
-    fs::write(folder.path().join("journal/current"), b"damaged").expect("a folder of ours");
+    fs::write(folder.path().join("journal/current"), b"damaged").expect("a writable folder");
     let mut node = Rollcall::on(
         Options::cores(cores).set("data.journal", "off"),
         folder.path(),
@@ -548,12 +548,12 @@ fn a_life_without_a_journal_leaves_none_that_is_outdated(cores: usize) {
     assert_eq!(
         observer.list().strings(),
         [""; 0],
-        "that client may be long gone"
+        "a stale publisher was restored"
     );
 }
-on_one_and_two_cores!(a_life_without_a_journal_leaves_none_that_is_outdated);
+on_one_and_two_cores!(a_run_with_the_journal_off_deletes_the_stale_journal);
 
-fn a_segment_that_was_never_begun_is_no_trouble(cores: usize) {
+fn a_missing_pending_segment_is_not_an_error(cores: usize) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let version = clock_version(0);
     write_journal(folder.path(), boot_id(), version, clock_version(60_000));
@@ -569,7 +569,7 @@ fn a_segment_that_was_never_begun_is_no_trouble(cores: usize) {
         is_last_pending: true,
         next_segment: 2,
     };
-    fs::write(manifest, next.encode()).expect("a folder of ours");
+    fs::write(manifest, next.encode()).expect("a writable folder");
 
     let node = Rollcall::on(Options::cores(cores), folder.path());
 
@@ -585,10 +585,10 @@ fn a_segment_that_was_never_begun_is_no_trouble(cores: usize) {
     let mut log = node.log().into_iter();
     assert_eq!(log.find(|line| line.contains("0000000001.segment")), None);
 }
-on_one_and_two_cores!(a_segment_that_was_never_begun_is_no_trouble);
+on_one_and_two_cores!(a_missing_pending_segment_is_not_an_error);
 
 fn boot_id() -> [u8; 16] {
-    let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("every kernel says it");
+    let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("the kernel's boot id");
     let id = u128::from_str_radix(&text.trim().replace('-', ""), 16).expect("hexadecimal digits");
     id.to_be_bytes()
 }

@@ -220,7 +220,7 @@ fn the_largest_value_and_many_disabled_clients_are_restored() {
         command_output(&one, &["backup"]),
         one.data_dir().join("backup.json"),
     );
-    std::fs::write(&file, &backup).expect("a folder of ours");
+    std::fs::write(&file, &backup).expect("a writable folder");
 
     let report = command_output(&other, &["restore", &file.to_string_lossy()]);
 

@@ -143,14 +143,14 @@ fn the_last_node_serves_every_protocol_although_it_is_unready() {
         let instance = json!({"ip": "10.0.0.9", "port": 80});
         grpc.borrow_mut().register("shop", &instance)["resultCode"] == 200
     });
-    eventually("gRPC and DNS clients find it", || {
+    eventually("gRPC and DNS list the instance", || {
         let list = grpc.borrow_mut().subscribe("shop").to_string();
         list.contains("10.0.0.9") && dns.records("shop.rollcall", RecordType::A) == ["10.0.0.9"]
     });
 }
 
 #[test]
-fn one_of_two_nodes_shows_what_it_accepts() {
+fn the_survivor_of_two_nodes_lists_every_registration_that_it_accepts() {
     let mut cluster = Cluster::new();
     cluster.peer_addresses.truncate(2);
     let mut nodes = cluster.start_all();
@@ -172,11 +172,11 @@ fn one_of_two_nodes_shows_what_it_accepts() {
 }
 
 #[test]
-fn a_registration_that_nobody_can_see_fails_and_is_delivered_later() {
+fn a_registration_without_a_reachable_owner_fails_and_is_delivered_later() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_single_role_nodes(3, 1);
     let session = nodes.pop().expect("a session node");
-    eventually("all slots are in place", || {
+    eventually("the slot table is stable", || {
         let status = http::get(session.addresses.session, "/api/cluster").json();
         let listed = status["nodes"].as_array().map(Vec::len);
         let rest = ["moving", "incomplete", "notLevel", "short"];

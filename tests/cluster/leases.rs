@@ -219,7 +219,7 @@ fn a_lease_belongs_to_its_key_and_ends_with_it() {
         count() == Some(3)
     });
     run_access_ok(&node, &["remove-key", "own"]);
-    eventually("only the other key's is left", || count() == Some(1));
+    eventually("only the other key's lease is left", || count() == Some(1));
     assert_eq!(
         send(&other, "PUT", &instance("/beat", "")).json()["code"],
         KNOWN
@@ -266,11 +266,11 @@ fn a_udp_subscriber_is_served_by_one_core_until_its_key_is_removed() {
     }
 
     assert_eq!(senders.len(), 1, "{senders:?}");
-    eventually("it is one subscriber", || {
+    eventually("there is one subscriber", || {
         node.metric("rollcall_subscribers") == 1
     });
     run_access_ok(&node, &["remove-key", "reader"]);
-    eventually("its subscription has ended", || {
+    eventually("the subscription has ended", || {
         node.metric("rollcall_subscribers") == 0
     });
 }

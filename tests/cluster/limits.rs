@@ -37,7 +37,7 @@ fn burst(mut client: RawClient, place: usize) -> Duration {
     let mut writer = client.writer();
     let started = Instant::now();
     let writing =
-        std::thread::spawn(move || writer.write_all(&bytes).expect("the session reads on"));
+        std::thread::spawn(move || writer.write_all(&bytes).expect("the node keeps reading"));
     let answers: Vec<_> = ids.into_iter().map(|id| client.response(id)).collect();
     let took = started.elapsed();
     for answer in answers {
@@ -62,7 +62,7 @@ fn a_burst_of_registrations_is_answered_within_a_second_and_none_is_refused(core
         .map(|burst| burst.join().expect("none was refused"))
         .collect();
 
-    let worst = times.into_iter().max().expect("there are some");
+    let worst = times.into_iter().max().expect("a close time");
     // The one-second target applies to an optimized build.
     let limit = if cfg!(debug_assertions) {
         CLOSE_TIMEOUT
@@ -77,7 +77,7 @@ fn a_burst_of_registrations_is_answered_within_a_second_and_none_is_refused(core
 }
 on_one_and_two_cores!(a_burst_of_registrations_is_answered_within_a_second_and_none_is_refused);
 
-fn a_storm_of_changes_ends_with_the_newest_at_every_subscriber(cores: usize) {
+fn every_subscriber_gets_the_newest_list_after_a_burst_of_changes(cores: usize) {
     let node = Rollcall::start(cores);
     let mut subscribers: Vec<_> = (0..20).map(|_| node.client()).collect();
     for (number, subscriber) in subscribers.iter_mut().enumerate() {
@@ -118,7 +118,7 @@ fn a_storm_of_changes_ends_with_the_newest_at_every_subscriber(cores: usize) {
         }
     }
 }
-on_one_and_two_cores!(a_storm_of_changes_ends_with_the_newest_at_every_subscriber);
+on_one_and_two_cores!(every_subscriber_gets_the_newest_list_after_a_burst_of_changes);
 
 fn a_connection_beyond_the_limit_is_refused_and_the_others_stay(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).set("session.connections_max", 4));
@@ -135,8 +135,8 @@ fn a_connection_beyond_the_limit_is_refused_and_the_others_stay(cores: usize) {
     clients
         .iter_mut()
         .for_each(|client| drop(client.heartbeat()));
-    clients.pop().expect("four").close();
-    eventually("the place of the one that left is free", || {
+    clients.pop().expect("a client").close();
+    eventually("the closed connection is released", || {
         RawClient::try_connect(node.addresses.bolt).is_ok_and(|mut next| {
             let _ = next.try_send_bytes(&Frame::heartbeat(1).encode());
             next.next_frame().is_some()
@@ -173,7 +173,7 @@ fn a_name_beyond_the_limit_is_refused_with_the_limit(cores: usize) {
     let answer = client.register(&Registration::new(&long, "p").publish(Some(&["value".into()])));
 
     assert!(answer.success && answer.refused, "{answer:?}");
-    let message = answer.message.expect("words").to_string();
+    let message = answer.message.expect("a message").to_string();
     assert!(message.contains("1024"), "{message}");
     client.heartbeat();
 }
@@ -229,7 +229,11 @@ fn no_call_succeeds_on_a_nacos_connection_that_a_limit_refuses() {
         (response["success"] == true).then_some(client)
     };
     let mut clients = [1, 2, 3].map(|port| admitted("shop", port).expect("there is room"));
-    let wait_for_closes = || eventually("3 are left", || node.metric("rollcall_connections") == 3);
+    let wait_for_closes = || {
+        eventually("3 connections remain", || {
+            node.metric("rollcall_connections") == 3
+        })
+    };
 
     for is_call_first in [false, true] {
         let mut client = NacosGrpcClient::connect_without_stream(node.nacos_grpc());
@@ -300,7 +304,7 @@ fn a_starting_node_refuses_nacos_clients_instead_of_making_them_wait() {
     );
 
     let _others = [1, 2].map(|index| Rollcall::launch(cluster.options(index)));
-    eventually("it is ready", || !node.logged("ready").is_empty());
+    eventually("the node is ready", || !node.logged("ready").is_empty());
     assert!(node.counts().contains("Publisher count: 0"));
     assert!(!resets_grpc_client(node.nacos_grpc()));
 }

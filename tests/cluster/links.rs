@@ -12,14 +12,17 @@ use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{Certificates, Cluster, Relay, Rollcall, eventually, http, timing};
 use serde_json::Value as Json;
 
-fn told(node: &Rollcall) -> Json {
+fn link_status(node: &Rollcall) -> Json {
     http::get(node.addresses.session, "/api/links").json()
 }
 
 /// The presence links, which track the liveness of peers. Meta nodes also have separate links for
 /// Raft.
 fn links(node: &Rollcall) -> Vec<Json> {
-    let mut links = told(node)["links"].as_array().expect("a list").clone();
+    let mut links = link_status(node)["links"]
+        .as_array()
+        .expect("a list")
+        .clone();
     links.retain(|link| link["purpose"] == "presence");
     links
 }
@@ -37,7 +40,7 @@ fn ends(node: &Rollcall) -> Vec<String> {
     links(node).iter().map(end).collect()
 }
 
-fn know_each_other(node: &Rollcall, others: &[&str]) -> bool {
+fn is_linked_to(node: &Rollcall, others: &[&str]) -> bool {
     let both = others
         .iter()
         .flat_map(|other| [format!("{other} in"), format!("{other} out")]);
@@ -47,11 +50,11 @@ fn know_each_other(node: &Rollcall, others: &[&str]) -> bool {
 /// Starts all three nodes and waits until they are linked to each other.
 fn all(cluster: &Cluster) -> Vec<Rollcall> {
     let nodes = cluster.start_all();
-    all_know_each_other(&nodes);
+    wait_until_linked(&nodes);
     nodes
 }
 
-fn all_know_each_other(nodes: &[Rollcall]) {
+fn wait_until_linked(nodes: &[Rollcall]) {
     let names: Vec<_> = (0..nodes.len()).map(|index| format!("n{index}")).collect();
     for (index, node) in nodes.iter().enumerate() {
         let others = names
@@ -59,7 +62,7 @@ fn all_know_each_other(nodes: &[Rollcall]) {
             .enumerate()
             .filter(|(other, _)| *other != index);
         let others: Vec<_> = others.map(|(_, name)| name.as_str()).collect();
-        eventually("all links are up", || know_each_other(node, &others));
+        eventually("all links are up", || is_linked_to(node, &others));
     }
 }
 
@@ -69,16 +72,16 @@ fn refused(node: &Rollcall, by: &str, reason: &str) -> u64 {
 }
 
 /// Whether a log line with this message contains `why`.
-fn says(node: &Rollcall, message: &str, why: &str) -> bool {
+fn has_logged(node: &Rollcall, message: &str, why: &str) -> bool {
     let lines = node.logged(message);
     lines.iter().any(|line| line.to_string().contains(why))
 }
 
 #[test]
-fn three_nodes_find_each_other_and_again_after_a_kill() {
+fn three_nodes_connect_and_reconnect_after_a_kill() {
     let cluster = Cluster::new();
     let mut nodes = all(&cluster);
-    let before = told(&nodes[1])["node"].clone();
+    let before = link_status(&nodes[1])["node"].clone();
     // Only a link that was up counts as a reconnect.
     eventually("the links for Raft and data are up", || {
         dialed(&nodes[0], "n1") == 3
@@ -86,13 +89,17 @@ fn three_nodes_find_each_other_and_again_after_a_kill() {
 
     nodes[1].kill();
     for node in [&nodes[0], &nodes[2]] {
-        eventually("the killed node is missed", || links(node).len() == 2);
-        eventually("its log says so", || says(node, "link down", "n1"));
+        eventually("the killed node's links are down", || {
+            links(node).len() == 2
+        });
+        eventually("the link state is logged", || {
+            has_logged(node, "link down", "n1")
+        });
     }
     nodes[1].restart();
 
-    all_know_each_other(&nodes);
-    let after = told(&nodes[1])["node"].clone();
+    wait_until_linked(&nodes);
+    let after = link_status(&nodes[1])["node"].clone();
     assert_eq!(after["id"], before["id"]);
     assert_ne!(after["incarnation"], before["incarnation"]);
     assert_eq!(after["roles"], "session,data,meta");
@@ -101,36 +108,40 @@ fn three_nodes_find_each_other_and_again_after_a_kill() {
         count("rollcall_link_reconnects_total") >= 2
             && count("rollcall_links{direction=\"out\"}") == 6
     });
-    eventually("its log says so", || says(&nodes[0], "link up", "n1"));
+    eventually("the link state is logged", || {
+        has_logged(&nodes[0], "link up", "n1")
+    });
 }
 
 #[test]
-fn a_frozen_node_is_missed_and_found_again_and_misses_nobody_for_its_own_standstill() {
+fn a_frozen_node_times_out_and_reconnects_without_timing_out_its_peers() {
     let cluster = Cluster::new();
     let nodes = all(&cluster);
 
     freeze(nodes[2].pid());
     for node in &nodes[..2] {
-        eventually("the frozen node is missed", || links(node).len() == 2);
-        eventually("its log says so", || {
-            says(node, "link down", "no heartbeat")
+        eventually("the frozen node's links are down", || {
+            links(node).len() == 2
+        });
+        eventually("the link state is logged", || {
+            has_logged(node, "link down", "no heartbeat")
         });
     }
     signal(nodes[2].pid(), "CONT");
 
-    all_know_each_other(&nodes);
-    assert!(!says(&nodes[2], "link down", "no heartbeat"));
+    wait_until_linked(&nodes);
+    assert!(!has_logged(&nodes[2], "link down", "no heartbeat"));
     let lost = |node: &Rollcall| node.metric("rollcall_link_reconnects_total");
     // The Raft and data links may have been lost too.
     let lost = [lost(&nodes[0]), lost(&nodes[1])];
     assert!(
         lost.iter().all(|lost| (1..=3).contains(lost)),
-        "{lost:?} links were lost for one standstill"
+        "{lost:?} links were lost in one stall"
     );
 }
 
 #[test]
-fn strangers_are_refused_counted_and_told_of_and_the_links_of_the_others_stay() {
+fn unauthenticated_peers_are_refused_counted_and_logged_while_other_links_stay_up() {
     let cluster = Cluster::new();
     let nodes = all(&cluster);
     let node = &nodes[0];
@@ -148,18 +159,18 @@ fn strangers_are_refused_counted_and_told_of_and_the_links_of_the_others_stay() 
         .non_meta_options("spy")
         .set("cluster.secret_file", other_secret);
     let other_secret = Rollcall::start_unjoined(other_secret);
-    let mut silent = TcpStream::connect(cluster.peer_addresses[0]).expect("it listens");
+    let mut silent = TcpStream::connect(cluster.peer_addresses[0]).expect("an open port");
     let mut oversize = vec![0xff; 4];
     oversize.extend([1; 60]);
     for bytes in [b"GET / HTTP/1.1\r\nHost: n0\r\n\r\n".to_vec(), oversize] {
-        let mut stranger = TcpStream::connect(cluster.peer_addresses[0]).expect("it listens");
+        let mut stranger = TcpStream::connect(cluster.peer_addresses[0]).expect("an open port");
         stranger.write_all(&bytes).expect("a fresh socket");
         let mut heard = Vec::new();
         // The node closes with unread bytes, so the close may arrive as a reset.
         let _ = stranger.read_to_end(&mut heard);
-        assert!(heard.is_empty(), "a stranger is told nothing");
+        assert!(heard.is_empty(), "an invalid peer got a response");
     }
-    assert_eq!(silent.read(&mut [0; 8]).ok(), Some(0), "its time is over");
+    assert_eq!(silent.read(&mut [0; 8]).ok(), Some(0), "handshake timeout");
 
     for reason in ["cluster", "secret", "silence"] {
         eventually(reason, || refused(node, "us", reason) >= 1);
@@ -171,15 +182,15 @@ fn strangers_are_refused_counted_and_told_of_and_the_links_of_the_others_stay() 
         "frame of",
         "handshake timed out",
     ] {
-        eventually(why, || says(node, "peer link refused", why));
+        eventually(why, || has_logged(node, "peer link refused", why));
     }
-    eventually("both strangers know why", || {
+    eventually("both refused nodes log the reason", || {
         let on = "peer link refused; retrying";
-        says(&other_name, on, "the peer belongs to another cluster")
-            && says(&other_secret, on, "the cluster secrets differ")
+        has_logged(&other_name, on, "the peer belongs to another cluster")
+            && has_logged(&other_secret, on, "the cluster secrets differ")
     });
     assert!(refused(&other_secret, "peer", "secret") >= 1);
-    all_know_each_other(&nodes);
+    wait_until_linked(&nodes);
     for node in &nodes {
         assert_eq!(node.metric("rollcall_cluster_nodes"), 3);
         assert!(node.logged("link down").is_empty());
@@ -187,11 +198,11 @@ fn strangers_are_refused_counted_and_told_of_and_the_links_of_the_others_stay() 
 }
 
 #[test]
-fn a_node_that_runs_no_meta_is_a_peer_and_one_with_a_copied_data_directory_is_not() {
+fn a_non_meta_node_is_accepted_and_one_with_a_copied_data_directory_is_refused() {
     let cluster = Cluster::new();
     let mut nodes = all(&cluster);
     let guest = Rollcall::with(cluster.non_meta_options("guest"));
-    eventually("the guest is there", || links(&guest).len() == 3);
+    eventually("the non-meta node connects", || links(&guest).len() == 3);
     assert_eq!(ends(&guest), ["n0 out", "n1 out", "n2 out"]);
 
     let copy = tempfile::tempdir().expect("a temporary folder");
@@ -199,26 +210,28 @@ fn a_node_that_runs_no_meta_is_a_peer_and_one_with_a_copied_data_directory_is_no
     std::fs::copy(id, copy.path().join("node")).expect("a small file");
     let twin = Rollcall::start_unjoined_on(cluster.non_meta_options("twin"), copy.path());
 
-    eventually("the twin is refused", || {
+    eventually("the duplicate node is refused", || {
         (0..3).all(|node| refused(&nodes[node], "us", "twin") >= 1)
     });
-    eventually("the log says why", || {
+    eventually("the reason is logged", || {
         let why = "a copy of the other's data directory";
-        says(&nodes[2], "peer link refused", why)
+        has_logged(&nodes[2], "peer link refused", why)
     });
     // Each time the duplicate node connects, it briefly has a link until the peer's refusal
     // arrives.
-    eventually("the twin has no link", || links(&twin).is_empty());
+    eventually("the duplicate has no link", || links(&twin).is_empty());
     let status = nodes[1].stop();
     assert!(status.success(), "{status}");
-    eventually("the stopped node is missed", || links(&guest).len() == 2);
+    eventually("the stopped node's links are down", || {
+        links(&guest).len() == 2
+    });
 }
 
 #[test]
-fn a_node_alone_opens_no_port_for_links_and_tells_of_none() {
+fn a_standalone_node_opens_no_peer_port_and_reports_no_links() {
     let node = Rollcall::start(1);
 
-    let told = told(&node);
+    let told = link_status(&node);
 
     assert_eq!(
         told.to_string(),
@@ -241,17 +254,17 @@ fn a_node_alone_opens_no_port_for_links_and_tells_of_none() {
     );
 }
 
-fn are_under_tls(nodes: &[Rollcall]) -> bool {
+fn all_links_use_tls(nodes: &[Rollcall]) -> bool {
     let in_clear = |node: &Rollcall| node.metric("rollcall_links_in_clear");
     nodes.iter().all(|node| in_clear(node) == 0)
 }
 
 #[test]
-fn a_cluster_changes_to_certificates_node_by_node_and_takes_nobody_without_one_then() {
+fn a_cluster_switches_to_tls_node_by_node_and_then_refuses_plaintext_peers() {
     let certificates = Certificates::of("prod");
     let cluster = Cluster::new();
     let mut nodes = all(&cluster);
-    assert!(!are_under_tls(&nodes));
+    assert!(!all_links_use_tls(&nodes));
     for index in 0..3 {
         // Each node gets its own certificate.
         let name = format!("n{index}");
@@ -260,22 +273,24 @@ fn a_cluster_changes_to_certificates_node_by_node_and_takes_nobody_without_one_t
         nodes[index].kill();
         let options = certificates.with_peer_tls(&name, cluster.options(index));
         nodes[index] = Rollcall::on(options, &cluster.data_dir(index));
-        all_know_each_other(&nodes);
+        wait_until_linked(&nodes);
     }
-    eventually("all speak TLS", || are_under_tls(&nodes));
+    eventually("all links use TLS", || all_links_use_tls(&nodes));
 
     for index in 0..3 {
         nodes[index].kill();
         let options = certificates.with_peer_tls(&format!("n{index}"), cluster.options(index));
         let options = options.set("tls.links", "require");
         nodes[index] = Rollcall::on(options, &cluster.data_dir(index));
-        all_know_each_other(&nodes);
+        wait_until_linked(&nodes);
     }
     // This node has the shared secret but no certificate.
     let stranger = Rollcall::start_unjoined(cluster.non_meta_options("n9"));
-    eventually("it is refused", || refused(&nodes[0], "us", "tls") > 0);
+    eventually("the peer is refused", || {
+        refused(&nodes[0], "us", "tls") > 0
+    });
     assert!(links(&stranger).is_empty());
-    assert!(are_under_tls(&nodes));
+    assert!(all_links_use_tls(&nodes));
 }
 
 const EXITED: &str = "peer has exited: its links are closed and its port refuses connections";
@@ -289,13 +304,13 @@ fn first_behind_proxy(cluster: &mut Cluster) -> (Vec<Rollcall>, Relay) {
     let first = first.set("cluster.advertise", proxy.address);
     let options = [first, cluster.options(1), cluster.options(2)];
     let nodes = form(options, Rollcall::with);
-    all_know_each_other(&nodes);
+    wait_until_linked(&nodes);
     (nodes, proxy)
 }
 
 /// The number of links, of all purposes, that a node has dialed to `peer`.
 fn dialed(node: &Rollcall, peer: &str) -> usize {
-    let told = told(node);
+    let told = link_status(node);
     let links = told["links"].as_array().expect("a list").iter();
     links
         .filter(|link| link["direction"] == "out" && link["peer"]["name"] == peer)
@@ -323,7 +338,7 @@ fn an_address_that_led_to_the_dialer_or_to_another_node_is_dialed_again() {
             dialed(node, "n0") == 3
         });
     }
-    all_know_each_other(&nodes);
+    wait_until_linked(&nodes);
 }
 
 #[test]
@@ -336,9 +351,9 @@ fn a_killed_node_without_the_meta_role_is_removed_at_once() {
     nodes[3].kill();
     let killed_at = Instant::now();
 
-    let any_logs = |message| nodes.iter().any(|node| says(node, message, "guest"));
-    eventually("its exit is noticed", || any_logs(EXITED));
-    eventually("it is removed", || any_logs("node left the cluster"));
+    let any_logs = |message| nodes.iter().any(|node| has_logged(node, message, "guest"));
+    eventually("the exit is detected", || any_logs(EXITED));
+    eventually("the node is removed", || any_logs("node left the cluster"));
     let limit = Duration::from_millis(300);
     timing::report("removing a killed node", killed_at.elapsed(), limit);
 }
@@ -354,7 +369,9 @@ fn a_live_node_whose_proxy_stops_is_not_taken_for_dead() {
     });
     // This exit is noticed after the proxy's would have been.
     nodes[2].kill();
-    eventually("n2's exit is noticed", || says(&nodes[1], EXITED, "n2"));
+    eventually("n2's exit is noticed", || {
+        has_logged(&nodes[1], EXITED, "n2")
+    });
 
-    assert!(nodes.iter().all(|node| !says(node, EXITED, "\"n0\"")));
+    assert!(nodes.iter().all(|node| !has_logged(node, EXITED, "\"n0\"")));
 }

@@ -44,7 +44,7 @@ fn addresses<'a>(nodes: impl IntoIterator<Item = &'a Rollcall>) -> BTreeSet<Stri
     nodes.map(|node| node.addresses.bolt.to_string()).collect()
 }
 
-fn all_in_step(nodes: &[Rollcall]) {
+fn wait_until_all_joined(nodes: &[Rollcall]) {
     for node in nodes {
         eventually("all nodes are members", || {
             let told = cluster_of(node);
@@ -63,8 +63,8 @@ fn status(node: &Rollcall, more: &[&str]) -> Output {
 
 /// Waits until `rollcall status` succeeds. Right after a start, a busy node that reports its client
 /// counts late shows up as a fault.
-fn all_well(node: &Rollcall) {
-    eventually("the cluster is told to be well", || {
+fn wait_until_status_is_ok(node: &Rollcall) {
+    eventually("status reports a healthy cluster", || {
         status(node, &[]).status.success()
     });
 }
@@ -83,7 +83,7 @@ fn wait_until_saved(node: &Rollcall) {
 }
 
 #[test]
-fn what_operators_set_at_one_node_acts_at_every_other() {
+fn admin_settings_from_one_node_apply_on_all_nodes() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     // This node is not in the meta list, so it follows the replicated state and forwards commands.
@@ -123,7 +123,7 @@ fn what_operators_set_at_one_node_acts_at_every_other() {
         "ips=127.0.0.1",
     );
     assert_eq!(off.json()["success"], true, "{off:?}");
-    eventually("clients are off at every node", || {
+    eventually("the clients are disabled", || {
         nodes[2].counts().contains("Publisher count: 0")
     });
     let open = http::post_form(
@@ -136,12 +136,12 @@ fn what_operators_set_at_one_node_acts_at_every_other() {
 }
 
 #[test]
-fn a_killed_leader_is_followed_by_another_and_commands_go_on() {
+fn a_killed_leader_is_replaced_and_admin_commands_still_succeed() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     nodes[0].put_config("kept", 1, "before");
     let before = leader(&nodes);
-    all_well(&nodes[0]);
+    wait_until_status_is_ok(&nodes[0]);
 
     let killed_at = Instant::now();
     nodes[before].kill_now();
@@ -150,7 +150,7 @@ fn a_killed_leader_is_followed_by_another_and_commands_go_on() {
     let took = killed_at.elapsed();
 
     for node in &nodes {
-        eventually("the dead node is listed no more", || {
+        eventually("the dead node is unlisted", || {
             servers(node) == addresses(&nodes)
         });
     }
@@ -159,7 +159,7 @@ fn a_killed_leader_is_followed_by_another_and_commands_go_on() {
         took,
         Duration::from_secs(10),
     );
-    eventually("the other node knows", || {
+    eventually("the other node has the value", || {
         value(&nodes[1], "kept") == "after"
     });
     let unwell = status(&nodes[0], &[]);
@@ -171,16 +171,16 @@ fn a_killed_leader_is_followed_by_another_and_commands_go_on() {
     let mut dead = dead;
     dead.restart();
     nodes.push(dead);
-    all_in_step(&nodes);
+    wait_until_all_joined(&nodes);
     assert_eq!(value(&nodes[2], "kept"), "after");
-    all_well(&nodes[1]);
+    wait_until_status_is_ok(&nodes[1]);
     let well = status(&nodes[1], &["--json"]);
     let told: Json = serde_json::from_slice(&well.stdout).expect("JSON");
     assert_eq!(told["nodes"].as_array().map(Vec::len), Some(3));
 }
 
 #[test]
-fn who_waits_for_a_restarted_node_goes_on_when_that_has_all_its_slots_again() {
+fn status_wait_returns_once_a_restarted_node_has_all_its_slots() {
     let cluster = Cluster::new().full_size();
     let mut nodes = cluster.start_all();
     nodes[2].kill_now();
@@ -200,7 +200,7 @@ fn who_waits_for_a_restarted_node_goes_on_when_that_has_all_its_slots_again() {
 }
 
 #[test]
-fn what_operators_set_is_there_after_all_nodes_were_killed_and_a_stopping_node_is_listed_no_more() {
+fn admin_settings_survive_the_kill_of_all_nodes_and_a_stopped_node_is_unlisted() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     nodes[1].put_config("kept", 1, "yes");
@@ -215,14 +215,14 @@ fn what_operators_set_is_there_after_all_nodes_were_killed_and_a_stopping_node_i
             ("yes".into(), STOPPED.to_owned())
         );
     }
-    all_in_step(&nodes);
+    wait_until_all_joined(&nodes);
     nodes[2].stop_pushes(false);
     let stopped = leader(&nodes);
     let mut leaving = nodes.remove(stopped);
     let status = leaving.stop();
     assert!(status.success(), "{status}");
     for node in &nodes {
-        eventually("who stopped is listed no more", || {
+        eventually("the stopped node is unlisted", || {
             servers(node) == addresses(&nodes)
         });
     }
@@ -231,7 +231,7 @@ fn what_operators_set_is_there_after_all_nodes_were_killed_and_a_stopping_node_i
 }
 
 #[test]
-fn what_operators_set_on_a_node_alone_becomes_what_its_cluster_holds() {
+fn the_admin_settings_of_a_standalone_node_seed_its_cluster() {
     let cluster = Cluster::new();
     let mut alone = Rollcall::on(Options::cores(1), &cluster.data_dir(1));
     alone.put_config("kept", 5, "of old");
@@ -244,12 +244,12 @@ fn what_operators_set_on_a_node_alone_becomes_what_its_cluster_holds() {
     let nodes = cluster.start_all();
 
     for node in &nodes {
-        eventually("all hold it", || {
+        eventually("every node has the settings", || {
             value(node, "kept") == "of old" && push_switch(node) == STOPPED
         });
     }
     nodes[2].put_config("kept", 6, "new");
-    eventually("the node that was alone knows", || {
+    eventually("the seeding node has the value", || {
         value(&nodes[1], "kept") == "new"
     });
     wait_until_saved(&nodes[1]);
@@ -259,7 +259,7 @@ fn what_operators_set_on_a_node_alone_becomes_what_its_cluster_holds() {
 }
 
 #[test]
-fn an_orderly_stop_saves_the_settings_that_wait_for_a_slow_disk() {
+fn a_graceful_stop_saves_the_settings_that_wait_for_a_slow_disk() {
     let (cluster, disk) = (Cluster::new(), FaultyDisk::build());
     let nodes = cluster.start_all();
     let options = cluster.non_meta_options("guest");
@@ -308,7 +308,7 @@ fn a_frozen_disk_delays_a_stop_only_until_the_timeout_or_a_second_signal() {
 }
 
 #[test]
-fn a_frozen_leader_finds_another_when_it_wakes_and_is_a_member_again() {
+fn a_frozen_leader_is_replaced_and_rejoins_when_it_resumes() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all();
     let frozen = leader(&nodes);
@@ -316,35 +316,37 @@ fn a_frozen_leader_finds_another_when_it_wakes_and_is_a_member_again() {
 
     freeze(nodes[frozen].pid());
     nodes[others[0]].put_config("kept", 1, "meanwhile");
-    eventually("the frozen node is listed no more", || {
+    eventually("the frozen node is unlisted", || {
         servers(&nodes[others[1]]).len() == 2
     });
     signal(nodes[frozen].pid(), "CONT");
 
-    all_in_step(&nodes);
-    eventually("it knows", || value(&nodes[frozen], "kept") == "meanwhile");
+    wait_until_all_joined(&nodes);
+    eventually("the resumed node has the value", || {
+        value(&nodes[frozen], "kept") == "meanwhile"
+    });
     nodes[frozen].put_config("kept", 2, "later");
-    eventually("the others know", || {
+    eventually("the other nodes have the value", || {
         value(&nodes[others[1]], "kept") == "later"
     });
 }
 
 #[test]
-fn a_wiped_node_takes_the_place_of_its_former_self_and_learns_everything() {
+fn a_wiped_node_replaces_its_old_id_as_a_voter_and_catches_up() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     nodes[0].put_config("kept", 1, "yes");
     let before = cluster_of(&nodes[2])["node"].clone();
 
     nodes[2].kill_now();
-    std::fs::remove_dir_all(cluster.data_dir(2)).expect("a folder of ours");
+    std::fs::remove_dir_all(cluster.data_dir(2)).expect("a writable folder");
     nodes[2].restart();
 
-    all_in_step(&nodes);
+    wait_until_all_joined(&nodes);
     assert_ne!(cluster_of(&nodes[2])["node"], before);
     assert_eq!(value(&nodes[2], "kept"), "yes");
     for node in &nodes {
-        eventually("three vote, and the wiped one is none of them", || {
+        eventually("the new id replaces the old one as a voter", || {
             let told = cluster_of(node);
             let voters = told["raft"]["voters"].as_array().expect("a list");
             voters.len() == 3 && !voters.contains(&before)

@@ -30,7 +30,7 @@ fn change_address(cluster: &mut Cluster, index: usize) -> SocketAddr {
 
 fn wipe(cluster: &Cluster, node: &mut Rollcall, index: usize) {
     node.kill();
-    std::fs::remove_dir_all(cluster.data_dir(index)).expect("a folder of ours");
+    std::fs::remove_dir_all(cluster.data_dir(index)).expect("a writable folder");
 }
 
 /// Waits until the voters are exactly the running meta nodes at their addresses, all slots are replicated, and `status` has no complaint.
@@ -67,7 +67,7 @@ fn commit_without_the_first(nodes: &mut [Rollcall]) {
 }
 
 #[test]
-fn a_meta_node_moves_with_only_its_own_list_updated_and_nobody_dials_its_old_address() {
+fn a_meta_node_moves_with_only_its_own_list_updated_and_no_peer_dials_its_old_address() {
     let mut cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     nodes.push(Rollcall::with(cluster.non_meta_options("guest")));
@@ -80,7 +80,7 @@ fn a_meta_node_moves_with_only_its_own_list_updated_and_nobody_dials_its_old_add
     wait_until_whole(&cluster, &nodes);
     assert_eq!(view(&nodes[2])["node"], id);
     cpu::release();
-    eventually("nobody dials the old address", || {
+    eventually("no peer dials the old address", || {
         // A process that another test is starting may still hold the previous listener.
         let Ok(listener) = TcpListener::bind(old) else {
             return false;
@@ -227,7 +227,7 @@ fn two_wiped_meta_nodes_wait_and_log_the_remedy_and_join_after_it() {
     });
     assert!(succeeds(&nodes[survivor], &["meta", "recover", "--yes"]));
     for node in wiped.map(|index| &nodes[index]) {
-        eventually("it is ready", || !node.logged("ready").is_empty());
+        eventually("the node is ready", || !node.logged("ready").is_empty());
     }
     wait_until_whole(&cluster, &nodes);
     let ids: BTreeSet<_> = nodes.iter().map(|it| view(it)["id"].to_string()).collect();

@@ -22,7 +22,7 @@ use rollcall_tests::{Cluster, Options, Rollcall, WAIT_TIMEOUT, cpu, eventually, 
 use serde_json::json;
 
 /// The response codes of a heartbeat for a known and an unknown instance.
-const HEARD: u32 = 10_200;
+const BEAT_OK: u32 = 10_200;
 const UNKNOWN: u32 = 20_404;
 /// The error codes of the v2 and v3 HTTP APIs for a missing instance, an invalid parameter and a
 /// denied request.
@@ -34,7 +34,7 @@ fn node(cores: usize) -> Rollcall {
     Rollcall::with(Options::cores(cores).with_nacos())
 }
 
-fn an_instance_lives_by_its_beats_and_is_off_when_an_operator_says_so(cores: usize) {
+fn heartbeats_keep_an_instance_healthy_and_an_operator_can_disable_it(cores: usize) {
     let node = node(cores);
     let ask = |method: &str, what: &str| {
         let path = format!(
@@ -52,30 +52,30 @@ fn an_instance_lives_by_its_beats_and_is_off_when_an_operator_says_so(cores: usi
     assert_eq!(beat(), UNKNOWN);
 
     // A delayed test can miss the two seconds of health that each request gives.
-    eventually("it is registered as healthy", || {
+    eventually("the instance is registered as healthy", || {
         assert_eq!(ask("POST", &format!("?{timeouts}&")).body, "ok");
         (healthy("true"), healthy("false")) == (1, 1)
     });
 
     cpu::release();
-    eventually("it is unhealthy", || healthy("true") == 0);
+    eventually("the instance is unhealthy", || healthy("true") == 0);
     assert_eq!(healthy("false"), 1);
-    eventually("it is healthy again", || {
-        assert_eq!(beat(), HEARD);
+    eventually("the instance is healthy again", || {
+        assert_eq!(beat(), BEAT_OK);
         healthy("true") == 1
     });
     assert_eq!(ask("PUT", "?enabled=false&").body, "ok");
-    eventually("it is off", || healthy("false") == 0);
-    assert_eq!((beat(), healthy("false")), (HEARD.into(), 0));
+    eventually("the instance is disabled", || healthy("false") == 0);
+    assert_eq!((beat(), healthy("false")), (BEAT_OK.into(), 0));
     assert_eq!(ask("PUT", "?enabled=true&").body, "ok");
-    eventually("it is on", || healthy("false") == 1);
-    eventually("it is gone", || healthy("false") == 0);
+    eventually("the instance is enabled", || healthy("false") == 1);
+    eventually("the instance is gone", || healthy("false") == 0);
     assert_eq!(beat(), UNKNOWN);
     assert_eq!(ask("PUT", "?weight=2&").status, 404);
 }
-on_one_and_two_cores!(an_instance_lives_by_its_beats_and_is_off_when_an_operator_says_so);
+on_one_and_two_cores!(heartbeats_keep_an_instance_healthy_and_an_operator_can_disable_it);
 
-fn later_http_apis_do_the_same_and_wrap_their_answers(cores: usize) {
+fn the_v2_and_v3_apis_manage_instances_and_wrap_their_responses(cores: usize) {
     let node = node(cores);
     let ask = |method: &str, path: &str, more: &str| {
         let path = format!("/nacos/{path}?serviceName=shop&groupName=G&{more}");
@@ -98,7 +98,7 @@ fn later_http_apis_do_the_same_and_wrap_their_answers(cores: usize) {
         registered,
         json!({"code": 0, "message": "success", "data": "ok"})
     );
-    eventually("it is there", || {
+    eventually("the instance is listed", || {
         ask("GET", &list, "")["data"][0]["port"] == 80
     });
     assert_eq!(ask("POST", three, &beat)["data"], "ok");
@@ -119,11 +119,13 @@ fn later_http_apis_do_the_same_and_wrap_their_answers(cores: usize) {
     assert_eq!(ask("POST", two, "ip=10.0.0.1")["code"], INVALID);
     assert_eq!(refused(), before + 1);
     assert_eq!(ask("DELETE", three, instance)["code"], 0);
-    eventually("it is gone", || ask("GET", &list, "")["data"] == json!([]));
+    eventually("the instance is gone", || {
+        ask("GET", &list, "")["data"] == json!([])
+    });
 }
-on_one_and_two_cores!(later_http_apis_do_the_same_and_wrap_their_answers);
+on_one_and_two_cores!(the_v2_and_v3_apis_manage_instances_and_wrap_their_responses);
 
-fn a_persistent_instance_needs_no_client_and_is_unhealthy_when_nobody_listens(cores: usize) {
+fn a_persistent_instance_needs_no_client_and_is_unhealthy_when_its_port_closes(cores: usize) {
     let mut node = node(cores);
     let provider = TcpListener::bind(free_port(Ipv4Addr::LOCALHOST)).expect("a port");
     let port = provider.local_addr().expect("it is bound").port();
@@ -144,9 +146,11 @@ fn a_persistent_instance_needs_no_client_and_is_unhealthy_when_nobody_listens(co
 
     assert_eq!(ask(&node, "POST", "?metadata=a%3Db").body, "ok");
 
-    eventually("it is there", || host(&node)["metadata"]["a"] == "b");
+    eventually("the instance is listed", || {
+        host(&node)["metadata"]["a"] == "b"
+    });
     assert_eq!(ask(&node, "PUT", "?weight=2").body, "ok");
-    eventually("it has changed", || host(&node)["weight"] == 2.0);
+    eventually("the weight is updated", || host(&node)["weight"] == 2.0);
     node.kill();
     node.restart();
     let back = host(&node);
@@ -156,20 +160,20 @@ fn a_persistent_instance_needs_no_client_and_is_unhealthy_when_nobody_listens(co
     );
     drop(provider);
     cpu::release();
-    eventually("nobody answers", || host(&node)["healthy"] == false);
+    eventually("the probe fails", || host(&node)["healthy"] == false);
     assert_eq!(ask(&node, "DELETE", "?").body, "ok");
-    eventually("it is gone", || host(&node).is_null());
+    eventually("the instance is gone", || host(&node).is_null());
 }
-on_one_and_two_cores!(a_persistent_instance_needs_no_client_and_is_unhealthy_when_nobody_listens);
+on_one_and_two_cores!(a_persistent_instance_needs_no_client_and_is_unhealthy_when_its_port_closes);
 
 /// Sends requests to these nodes in turn, as HTTP clients do.
 #[derive(Clone)]
-struct Anyone {
+struct RoundRobinClient {
     nodes: Vec<std::net::SocketAddr>,
     asked: Cell<usize>,
 }
 
-impl Anyone {
+impl RoundRobinClient {
     fn of(nodes: &[Rollcall]) -> Self {
         let nodes = nodes.iter().map(Rollcall::nacos).collect();
         let asked = Cell::default();
@@ -220,15 +224,15 @@ impl Anyone {
 const PORTS: std::ops::Range<u16> = 80..92;
 
 #[test]
-fn clients_without_a_connection_may_ask_any_node_also_while_one_is_gone() {
+fn http_clients_can_use_any_node_even_while_one_is_down() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
-    let anyone = Anyone::of(&nodes);
+    let anyone = RoundRobinClient::of(&nodes);
     for port in PORTS {
         assert_eq!(anyone.ask("POST", "", port).body, "ok");
     }
     for _ in &nodes {
-        eventually("every node knows all", || {
+        eventually("every node lists all instances", || {
             let list = anyone.ask("GET", "/list", 80).json();
             list["hosts"].as_array().map(Vec::len) == Some(PORTS.len())
         });
@@ -237,25 +241,25 @@ fn clients_without_a_connection_may_ask_any_node_also_while_one_is_gone() {
     anyone.beat(Duration::from_secs(8));
 
     nodes.remove(1).kill_now();
-    let anyone = Anyone::of(&nodes);
+    let anyone = RoundRobinClient::of(&nodes);
     anyone.beat(Duration::from_secs(8));
 
     for port in PORTS {
         assert_eq!(anyone.ask("DELETE", "", port).body, "ok");
     }
     for _ in &nodes {
-        eventually("nobody is left", || {
+        eventually("the list is empty", || {
             anyone.ask("GET", "/list", 80).json()["hosts"] == serde_json::json!([])
         });
     }
 }
 
 #[test]
-fn whoever_names_many_ports_for_datagrams_takes_few_descriptors_and_gets_each_answer() {
+fn queries_with_many_udp_ports_all_succeed_and_use_few_descriptors() {
     let node = node(1);
     let descriptors = || {
         let open = std::fs::read_dir(format!("/proc/{}/fd", node.pid()));
-        open.expect("a process of ours").count()
+        open.expect("a child process").count()
     };
     let before = descriptors();
 
@@ -269,7 +273,7 @@ fn whoever_names_many_ports_for_datagrams_takes_few_descriptors_and_gets_each_an
 }
 
 #[test]
-fn a_web_page_registers_nobody() {
+fn a_web_page_cannot_register_an_instance() {
     let node = node(1);
     let request = format!(
         "POST /nacos/v2/ns/instance?serviceName=shop&ip=10.0.0.1&port=80 HTTP/1.1\r\nHost: {}\r\n\
@@ -289,13 +293,13 @@ fn the_grpc_port_answers_the_http2_preface_with_its_settings() {
     let node = node(1);
     let mut address = node.nacos();
     address.set_port(address.port() + 1_000);
-    let mut client = TcpStream::connect(address).expect("it listens");
+    let mut client = TcpStream::connect(address).expect("an open port");
     client
         .set_read_timeout(Some(WAIT_TIMEOUT))
         .expect("a socket");
 
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-    client.write_all(preface).expect("it reads");
+    client.write_all(preface).expect("a write");
 
     let mut header = [0; 9];
     client.read_exact(&mut header).expect("a frame");

@@ -119,11 +119,13 @@ impl<'a> Consumers<'a> {
         while hosts(&self.grpc.next_push().expect("a push")) != addresses {}
         while self.events.next() != expected {}
         wait_for_list(self.node, "shop", expected);
-        eventually("the Nacos list has them", || {
+        eventually("Nacos lists the expected instances", || {
             let path = "/nacos/v1/ns/instance/list?serviceName=shop";
             hosts(&http::get(self.node.nacos(), path).json()) == addresses
         });
-        eventually("DNS has them", || self.resolve() == addresses);
+        eventually("DNS lists the expected instances", || {
+            self.resolve() == addresses
+        });
     }
 
     /// The A records of the service, as addresses with port 80.
@@ -132,7 +134,7 @@ impl<'a> Consumers<'a> {
         let question = [&head[..], b"\x04shop\x08rollcall\0", &[0, 1, 0, 1]].concat();
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
         socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a time");
-        socket.send_to(&question, self.dns).expect("room");
+        socket.send_to(&question, self.dns).expect("a write");
         let mut answer = [0; 512];
         let length = socket.recv(&mut answer).expect("an answer");
         let records = answer[..length].windows(6);

@@ -58,10 +58,10 @@ fn a_push_answered_with_failure_is_sent_again(cores: usize) {
 }
 on_one_and_two_cores!(a_push_answered_with_failure_is_sent_again);
 
-fn a_push_nobody_answers_is_sent_again(cores: usize) {
+fn an_unacknowledged_push_is_sent_again(cores: usize) {
     is_sent_again(cores, Acknowledge::Never);
 }
-on_one_and_two_cores!(a_push_nobody_answers_is_sent_again);
+on_one_and_two_cores!(an_unacknowledged_push_is_sent_again);
 
 fn a_first_push_that_fails_is_sent_again(cores: usize) {
     let node = Rollcall::start(cores);
@@ -77,7 +77,7 @@ fn a_first_push_that_fails_is_sent_again(cores: usize) {
 }
 on_one_and_two_cores!(a_first_push_that_fails_is_sent_again);
 
-fn a_push_says_what_the_original_says(cores: usize) {
+fn a_push_has_the_fields_and_version_format_of_sofaregistry(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
     publish(
@@ -114,9 +114,9 @@ fn a_push_says_what_the_original_says(cores: usize) {
         list.version
     );
 }
-on_one_and_two_cores!(a_push_says_what_the_original_says);
+on_one_and_two_cores!(a_push_has_the_fields_and_version_format_of_sofaregistry);
 
-fn what_was_never_known_is_pushed_empty_with_version_1(cores: usize) {
+fn an_unknown_service_is_pushed_empty_with_version_1(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
 
@@ -125,7 +125,7 @@ fn what_was_never_known_is_pushed_empty_with_version_1(cores: usize) {
     let list = client.list();
     assert_eq!((list.version, list.zones.len()), (1, 0));
 }
-on_one_and_two_cores!(what_was_never_known_is_pushed_empty_with_version_1);
+on_one_and_two_cores!(an_unknown_service_is_pushed_empty_with_version_1);
 
 fn the_last_unregister_is_pushed_empty_with_a_new_version(cores: usize) {
     let node = Rollcall::start(cores);
@@ -161,7 +161,7 @@ fn two_hundred_subscribers_on_one_connection_get_one_push_per_scope(cores: usize
         assert_eq!(
             subscriber.list().regist_ids.len(),
             1,
-            "a first push is for one"
+            "a first push names one subscriber"
         );
     }
 
@@ -184,7 +184,7 @@ fn two_hundred_subscribers_on_one_connection_get_one_push_per_scope(cores: usize
     assert_eq!(
         subscriber.take_received_lists(),
         [],
-        "nothing is said twice"
+        "a list was pushed twice"
     );
 }
 on_one_and_two_cores!(two_hundred_subscribers_on_one_connection_get_one_push_per_scope);
@@ -212,12 +212,12 @@ fn a_publisher_that_changes_nothing_pushes_nothing(cores: usize) {
     assert_eq!(
         subscriber.list().strings(),
         ["other"],
-        "the reconnect in between was no news"
+        "the reconnect causes no push"
     );
 }
 on_one_and_two_cores!(a_publisher_that_changes_nothing_pushes_nothing);
 
-fn a_subscriber_that_left_is_told_nothing(cores: usize) {
+fn an_unregistered_subscriber_gets_no_push(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
     let subscriber = Registration::new("service", "s");
@@ -231,9 +231,9 @@ fn a_subscriber_that_left_is_told_nothing(cores: usize) {
 
     assert_eq!(client.list_of(&["value"]).regist_ids, ["other"]);
 }
-on_one_and_two_cores!(a_subscriber_that_left_is_told_nothing);
+on_one_and_two_cores!(an_unregistered_subscriber_gets_no_push);
 
-fn an_older_version_from_another_connection_is_answered_well_and_changes_nothing(cores: usize) {
+fn an_older_version_from_another_connection_succeeds_and_changes_nothing(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
     let service = Registration::new("order", "p");
@@ -251,11 +251,9 @@ fn an_older_version_from_another_connection_is_answered_well_and_changes_nothing
 
     assert_eq!(client.list().strings(), ["fourth"]);
 }
-on_one_and_two_cores!(
-    an_older_version_from_another_connection_is_answered_well_and_changes_nothing
-);
+on_one_and_two_cores!(an_older_version_from_another_connection_succeeds_and_changes_nothing);
 
-fn a_configurator_hears_null_then_values_then_null(cores: usize) {
+fn a_configurator_receives_null_then_values_then_null(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
 
@@ -274,9 +272,9 @@ fn a_configurator_hears_null_then_values_then_null(cores: usize) {
     late.register_ok(&Registration::new("setting", "late").version(0).configure());
     assert_eq!(late.config().value, None);
 }
-on_one_and_two_cores!(a_configurator_hears_null_then_values_then_null);
+on_one_and_two_cores!(a_configurator_receives_null_then_values_then_null);
 
-fn stopped_pushes_stay_away_until_they_go_on_and_then_tell_the_newest(cores: usize) {
+fn no_push_is_sent_while_pushes_are_stopped_and_resuming_sends_the_newest_list(cores: usize) {
     let node = Rollcall::start(cores);
     let mut publisher = node.client();
     let mut before = node.client();
@@ -310,12 +308,12 @@ fn stopped_pushes_stay_away_until_they_go_on_and_then_tell_the_newest(cores: usi
     assert_eq!(
         before.list().strings(),
         ["5"],
-        "the first word is the newest"
+        "the first push has the newest list"
     );
     assert_eq!(during.list().strings(), ["5"]);
     assert_eq!(during.config().value, None);
 }
-on_one_and_two_cores!(stopped_pushes_stay_away_until_they_go_on_and_then_tell_the_newest);
+on_one_and_two_cores!(no_push_is_sent_while_pushes_are_stopped_and_resuming_sends_the_newest_list);
 
 fn groups_and_tenants_with_one_data_id_are_different_services(cores: usize) {
     let node = Rollcall::start(cores);
@@ -337,7 +335,7 @@ fn groups_and_tenants_with_one_data_id_are_different_services(cores: usize) {
     publish(&mut client, &plain, &["plain"]);
     for other in &others {
         client.register_ok(&other.subscribe("global"));
-        assert_eq!(client.list().version, 1, "nothing is known of {other:?}");
+        assert_eq!(client.list().version, 1, "{other:?} has no publishers");
         publish(&mut client, other, &["other"]);
         assert_eq!(client.list().strings(), ["other"]);
     }
@@ -398,7 +396,7 @@ fn requests_are_counted_by_kind_and_accepted_ones_as_successes(cores: usize) {
 }
 on_one_and_two_cores!(requests_are_counted_by_kind_and_accepted_ones_as_successes);
 
-fn a_session_speaks_the_protocol_its_peer_speaks(cores: usize) {
+fn responses_and_pushes_use_the_bolt_version_of_the_client(cores: usize) {
     let node = Rollcall::start(cores);
     for layout in [Layout::V1, Layout::V2, Layout::V2Crc] {
         let mut client = node.client();
@@ -420,7 +418,7 @@ fn a_session_speaks_the_protocol_its_peer_speaks(cores: usize) {
         );
     }
 }
-on_one_and_two_cores!(a_session_speaks_the_protocol_its_peer_speaks);
+on_one_and_two_cores!(responses_and_pushes_use_the_bolt_version_of_the_client);
 
 fn a_one_way_request_is_done_and_never_answered(cores: usize) {
     let node = Rollcall::start(cores);
@@ -459,7 +457,7 @@ fn every_answer_echoes_version_and_registration(cores: usize) {
         assert!(
             answer
                 .message
-                .expect("words")
+                .expect("a message")
                 .to_string()
                 .ends_with(" register success!")
         );
@@ -467,7 +465,7 @@ fn every_answer_echoes_version_and_registration(cores: usize) {
 }
 on_one_and_two_cores!(every_answer_echoes_version_and_registration);
 
-fn a_client_that_never_reads_costs_the_others_nothing(cores: usize) {
+fn a_client_that_never_reads_does_not_delay_the_others(cores: usize) {
     let node = Rollcall::start(cores);
     let mut publisher = node.client();
     let mut reader = node.client();
@@ -497,7 +495,7 @@ fn a_client_that_never_reads_costs_the_others_nothing(cores: usize) {
     // 20 sleepers x 60 rounds x 256 KiB would be 300 MiB.
     assert!(grown < 100 * 1024, "memory grew by {grown} KiB");
 }
-on_one_and_two_cores!(a_client_that_never_reads_costs_the_others_nothing);
+on_one_and_two_cores!(a_client_that_never_reads_does_not_delay_the_others);
 
 fn config_of(client: &mut RawClient, value: Option<&str>) -> PushedConfig {
     loop {

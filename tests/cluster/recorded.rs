@@ -18,25 +18,25 @@ fn golden(name: &str) -> PathBuf {
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a folder of ours");
+    fs::create_dir_all(to).expect("a writable folder");
     for entry in fs::read_dir(from).expect("a recording") {
         let entry = entry.expect("an entry");
         let to = to.join(entry.file_name());
         match entry.path().is_dir() {
             true => copy(&entry.path(), &to),
-            false => drop(fs::copy(entry.path(), to).expect("room")),
+            false => drop(fs::copy(entry.path(), to).expect("a copied file")),
         }
     }
 }
 
 fn recorded(name: &str) -> Lists {
-    let text = fs::read(golden(&format!("{name}.json"))).expect("what was shown");
+    let text = fs::read(golden(&format!("{name}.json"))).expect("the recorded lists");
     serde_json::from_slice(&text).expect("lists")
 }
 
 /// The first list of each service that a new subscriber receives, before any publisher has
 /// reconnected.
-fn shown(node: &Rollcall, services: Vec<String>) -> Lists {
+fn served_lists(node: &Rollcall, services: Vec<String>) -> Lists {
     let mut observer = node.client();
     observer.subscribe_all(&services);
     let mut lists = Lists::new();
@@ -49,7 +49,7 @@ fn shown(node: &Rollcall, services: Vec<String>) -> Lists {
     lists
 }
 
-fn assert_operators_are_obeyed(node: &Rollcall) {
+fn assert_admin_settings_apply(node: &Rollcall) {
     let told = |path: &str| http::get(node.addresses.meta, path).body;
     let value =
         "/persistentData/query?dataInfoId=kept%23@%23DEFAULT_INSTANCE_ID%23@%23DEFAULT_GROUP";
@@ -60,21 +60,24 @@ fn assert_operators_are_obeyed(node: &Rollcall) {
     assert_eq!(node.metric("rollcall_operators_lost"), 0);
 }
 
-fn an_orderly_stop_of_the_build_before_is_gone_on_with(cores: usize) {
+fn the_data_of_a_gracefully_stopped_earlier_build_is_served(cores: usize) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     copy(&golden("stopped"), folder.path());
     let recorded = recorded("stopped");
 
     let node = Rollcall::on(Options::cores(cores), folder.path());
 
-    assert_eq!(shown(&node, recorded.keys().cloned().collect()), recorded);
-    assert_operators_are_obeyed(&node);
+    assert_eq!(
+        served_lists(&node, recorded.keys().cloned().collect()),
+        recorded
+    );
+    assert_admin_settings_apply(&node);
     assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
     assert_eq!(node.metric("rollcall_journal_gaps"), 0);
 }
-on_one_and_two_cores!(an_orderly_stop_of_the_build_before_is_gone_on_with);
+on_one_and_two_cores!(the_data_of_a_gracefully_stopped_earlier_build_is_served);
 
-fn a_kill_of_the_build_before_on_another_machine_costs_nobody(cores: usize) {
+fn the_data_of_a_killed_earlier_build_is_served_on_another_machine(cores: usize) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     copy(&golden("killed"), folder.path());
     let recorded = recorded("killed");
@@ -84,7 +87,7 @@ fn a_kill_of_the_build_before_on_another_machine_costs_nobody(cores: usize) {
 
     // Except on the machine that made the recording, the lists are held for a while and then
     // pushed with new versions.
-    let shown = shown(&node, recorded.keys().cloned().collect());
+    let shown = served_lists(&node, recorded.keys().cloned().collect());
     for (service, list) in recorded {
         assert_eq!(shown[&service]["strings"], list["strings"], "{service}");
         assert!(
@@ -92,15 +95,15 @@ fn a_kill_of_the_build_before_on_another_machine_costs_nobody(cores: usize) {
             "{service}"
         );
     }
-    assert_operators_are_obeyed(&node);
+    assert_admin_settings_apply(&node);
     assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
 }
-on_one_and_two_cores!(a_kill_of_the_build_before_on_another_machine_costs_nobody);
+on_one_and_two_cores!(the_data_of_a_killed_earlier_build_is_served_on_another_machine);
 
 /// The recordings come from builds that assigned services to cores with a hash ring. They were made
 /// with three cores and with two.
 #[test]
-fn services_go_to_the_cores_that_have_their_slots_on_whatever_number_of_cores() {
+fn recorded_services_are_redistributed_over_any_number_of_cores() {
     for (name, cores) in [
         ("three", 3),
         ("three", 1),
@@ -113,7 +116,11 @@ fn services_go_to_the_cores_that_have_their_slots_on_whatever_number_of_cores() 
         let recorded = recorded(name);
         let services: Vec<_> = recorded.keys().cloned().collect();
         let is_whole = |node: &Rollcall| {
-            assert_eq!(shown(node, services.clone()), recorded, "{name} on {cores}");
+            assert_eq!(
+                served_lists(node, services.clone()),
+                recorded,
+                "{name} on {cores}"
+            );
             assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
             assert_eq!(node.metric("rollcall_journal_gaps"), 0);
         };

@@ -166,11 +166,11 @@ fn command(line: &str, at: SocketAddr) -> Command {
 fn run(line: &str, at: SocketAddr, token: Option<&str>) -> Output {
     let directory = tempfile::tempdir().expect("a temporary directory");
     for (name, text) in FILES {
-        std::fs::write(directory.path().join(name), text).expect("a file of ours");
+        std::fs::write(directory.path().join(name), text).expect("a writable file");
     }
     if line.contains("EXPORT") {
         let export = crate::config_admin::zipped(&[("G/a", b"1")]);
-        std::fs::write(directory.path().join("EXPORT"), export).expect("a file of ours");
+        std::fs::write(directory.path().join("EXPORT"), export).expect("a writable file");
     }
     let mut command = command(line, at);
     command.current_dir(directory.path());
@@ -293,7 +293,7 @@ fn a_response_that_no_node_sends_fails_every_command() {
 }
 
 #[test]
-fn a_response_that_breaks_off_fails_every_command() {
+fn a_truncated_response_fails_every_command() {
     let short =
         |body: &str| format!("HTTP/1.0 200 OK\r\ncontent-length: 999\r\n\r\n{body}").into_bytes();
 

@@ -51,7 +51,7 @@ fn assert_whole(lists: &[List], count: usize, before: &BTreeMap<Text, i64>) {
     }
 }
 
-fn versions_never_go_back_over_a_restart(cores: usize) {
+fn versions_increase_across_restarts(cores: usize) {
     let mut node = Rollcall::start(cores);
     let mut last = 1;
     for round in 1..=3 {
@@ -68,9 +68,9 @@ fn versions_never_go_back_over_a_restart(cores: usize) {
         node.restart();
     }
 }
-on_one_and_two_cores!(versions_never_go_back_over_a_restart);
+on_one_and_two_cores!(versions_increase_across_restarts);
 
-fn what_operators_set_is_kept_whatever_ends_the_node(cores: usize) {
+fn admin_settings_survive_a_kill_and_a_graceful_stop(cores: usize) {
     use rollcall_tests::Registration;
     use rollcall_tests::http::{get, post, post_form};
     let mut node = Rollcall::start(cores);
@@ -128,9 +128,9 @@ fn what_operators_set_is_kept_whatever_ends_the_node(cores: usize) {
         "every core knows the blacklist"
     );
 }
-on_one_and_two_cores!(what_operators_set_is_kept_whatever_ends_the_node);
+on_one_and_two_cores!(admin_settings_survive_a_kill_and_a_graceful_stop);
 
-fn one_application_behind_a_shared_address_is_off_over_a_restart(cores: usize) {
+fn a_disabled_application_at_a_shared_address_stays_disabled_after_a_restart(cores: usize) {
     let mut node = Rollcall::start(cores);
     let publish = |node: &Rollcall, app: &str, version| {
         let mut client = node.client();
@@ -153,7 +153,7 @@ fn one_application_behind_a_shared_address_is_off_over_a_restart(cores: usize) {
     turn(&node, "clientOff", "pay");
 
     observe(&node).list_of(&["shop"]);
-    eventually("the change is written down", || {
+    eventually("the change is audited", || {
         !node.logged("admin change").is_empty()
     });
     let line = node.logged("admin change").remove(0);
@@ -182,9 +182,9 @@ fn one_application_behind_a_shared_address_is_off_over_a_restart(cores: usize) {
     turn(&node, "clientOff", "shop");
     observe(&node).list_of(&["pay"]);
 }
-on_one_and_two_cores!(one_application_behind_a_shared_address_is_off_over_a_restart);
+on_one_and_two_cores!(a_disabled_application_at_a_shared_address_stays_disabled_after_a_restart);
 
-fn who_died_while_the_node_was_away_leaves_each_list_in_one_push_after_the_grace(cores: usize) {
+fn a_publisher_that_does_not_return_is_removed_in_one_push_after_the_grace_period(cores: usize) {
     let mut node =
         Rollcall::with(Options::cores(cores).set("data.return_grace_ms", GRACE.as_millis()));
     let services = services(20);
@@ -207,7 +207,7 @@ fn who_died_while_the_node_was_away_leaves_each_list_in_one_push_after_the_grace
     );
     assert_eq!(node.metric("rollcall_publishers_awaiting"), 60);
     let _publishers = ["a", "b"].map(|name| publisher(&node, &services, name));
-    eventually("only one of three is awaited", || {
+    eventually("only the dead publisher is awaited", || {
         node.metric("rollcall_publishers_awaiting") <= 20
     });
     cpu::release();
@@ -219,10 +219,10 @@ fn who_died_while_the_node_was_away_leaves_each_list_in_one_push_after_the_grace
     assert_eq!(node.metric("rollcall_publishers_awaiting"), 0);
 }
 on_one_and_two_cores!(
-    who_died_while_the_node_was_away_leaves_each_list_in_one_push_after_the_grace
+    a_publisher_that_does_not_return_is_removed_in_one_push_after_the_grace_period
 );
 
-fn who_comes_back_counting_from_one_again_stays_listed(cores: usize) {
+fn a_publisher_that_returns_with_version_1_stays_listed(cores: usize) {
     // Simulate an application that goes down with the node and reuses its registration ID after
     // its own restart.
     let mut node =
@@ -245,9 +245,9 @@ fn who_comes_back_counting_from_one_again_stays_listed(cores: usize) {
     let list = subscriber(&node, &services[..1]).list();
     assert_eq!(list.strings(), ["after"]);
 }
-on_one_and_two_cores!(who_comes_back_counting_from_one_again_stays_listed);
+on_one_and_two_cores!(a_publisher_that_returns_with_version_1_stays_listed);
 
-fn who_left_before_a_crash_does_not_come_back(cores: usize) {
+fn a_publisher_removed_before_a_crash_is_not_restored(cores: usize) {
     let mut node = Rollcall::start(cores);
     let services = services(3);
     let [unregistered, closed, emptied] = [0, 1, 2].map(|it| services[it].as_str());
@@ -283,10 +283,10 @@ fn who_left_before_a_crash_does_not_come_back(cores: usize) {
         assert_eq!(list.version, version, "nothing has changed");
     }
 }
-on_one_and_two_cores!(who_left_before_a_crash_does_not_come_back);
+on_one_and_two_cores!(a_publisher_removed_before_a_crash_is_not_restored);
 
 #[test]
-fn lists_are_whole_on_whatever_number_of_cores_comes_next() {
+fn lists_are_complete_after_a_restart_with_another_core_count() {
     let mut node = Rollcall::start(1);
     let services = services(100);
     let mut publishers = ["a", "b"].map(|name| publisher(&node, &services, name));

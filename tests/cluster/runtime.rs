@@ -103,7 +103,7 @@ fn three_nodes_without_io_uring_share_their_services() {
 }
 
 #[test]
-fn epoll_by_choice_is_no_warning() {
+fn choosing_epoll_logs_no_warning() {
     let node = Rollcall::with(Options::cores(1).set("node.runtime", "epoll"));
 
     assert_eq!(node.metric(ON_EPOLL), 1);

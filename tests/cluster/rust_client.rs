@@ -92,7 +92,7 @@ impl Publisher<'_> {
             Self::Waits(publisher) => publisher.republish(texts),
             Self::Tokio(runtime, publisher) => runtime.block_on(publisher.republish(texts)),
         }
-        .expect("taken");
+        .expect("accepted");
     }
 
     fn unregister(self) {
@@ -100,7 +100,7 @@ impl Publisher<'_> {
             Self::Waits(publisher) => publisher.unregister(),
             Self::Tokio(runtime, publisher) => runtime.block_on(publisher.unregister()),
         }
-        .expect("taken back");
+        .expect("unregistered");
     }
 }
 
@@ -138,7 +138,7 @@ fn at(node: &Rollcall) -> Settings {
 }
 
 /// Adds an event handler to the settings and returns the receiver of its events.
-fn heard(settings: Settings) -> (Settings, Receiver<Event>) {
+fn with_events(settings: Settings) -> (Settings, Receiver<Event>) {
     let (tell, told) = sync_channel(100 * MANY);
     let settings = settings.on_event(move |event| drop(tell.try_send(event.clone())));
     (settings, told)
@@ -146,14 +146,14 @@ fn heard(settings: Settings) -> (Settings, Receiver<Event>) {
 
 fn until<T>(events: &Receiver<Event>, mut wanted: impl FnMut(Event) -> Option<T>) -> T {
     loop {
-        let event = events.recv_timeout(WAIT_TIMEOUT).expect("it happens");
+        let event = events.recv_timeout(WAIT_TIMEOUT).expect("an event");
         if let Some(found) = wanted(event) {
             return found;
         }
     }
 }
 
-fn whoever_comes_and_goes_is_seen(cores: usize) {
+fn a_subscriber_sees_publishers_register_change_and_leave(cores: usize) {
     let node = Rollcall::start(cores);
     for client in Rust::both(&at(&node)) {
         let mut list = client.subscribe(SERVICE);
@@ -161,7 +161,7 @@ fn whoever_comes_and_goes_is_seen(cores: usize) {
 
         let publisher = client
             .publish(SERVICE, &["10.0.0.1:80", "10.0.0.1:81"])
-            .expect("taken");
+            .expect("accepted");
         let change = list.change();
         assert_eq!(
             (change.list.len(), change.came.len(), change.went.len()),
@@ -190,16 +190,16 @@ fn whoever_comes_and_goes_is_seen(cores: usize) {
         list.lists_until(&[]);
     }
 }
-on_one_and_two_cores!(whoever_comes_and_goes_is_seen);
+on_one_and_two_cores!(a_subscriber_sees_publishers_register_change_and_leave);
 
-fn a_long_list_comes_packed_and_is_whole(cores: usize) {
+fn a_long_list_arrives_compressed_and_complete(cores: usize) {
     let node = Rollcall::start(cores);
     let texts =
         (10..99).flat_map(|one| (10..99).map(move |other| format!("10.0.{one}.{other}:12200")));
     let texts: Vec<_> = texts.collect();
     let texts: Vec<_> = texts.iter().map(String::as_str).collect();
     for client in Rust::both(&at(&node)) {
-        let publisher = client.publish(SERVICE, &texts).expect("taken");
+        let publisher = client.publish(SERVICE, &texts).expect("accepted");
         client.subscribe(SERVICE).lists_until(&texts);
 
         let details = http::get(node.addresses.session, "/connections/details").json();
@@ -213,11 +213,11 @@ fn a_long_list_comes_packed_and_is_whole(cores: usize) {
         publisher.unregister();
     }
 }
-on_one_and_two_cores!(a_long_list_comes_packed_and_is_whole);
+on_one_and_two_cores!(a_long_list_arrives_compressed_and_complete);
 
-fn a_restart_shows_no_shorter_list_and_all_is_registered_again(cores: usize) {
+fn the_client_reregisters_after_a_node_restart_and_no_list_shrinks(cores: usize) {
     let mut node = Rollcall::start(cores);
-    let (settings, events) = heard(at(&node));
+    let (settings, events) = with_events(at(&node));
     for client in Rust::both(&settings) {
         let services: Vec<_> = (0..MANY)
             .map(|number| format!("service-{number}"))
@@ -227,11 +227,13 @@ fn a_restart_shows_no_shorter_list_and_all_is_registered_again(cores: usize) {
         let publishers: Vec<_> = match &client {
             Rust::Waits(client) => services
                 .iter()
-                .map(|it| Publisher::Waits(client.announce(&**it, ["here"]).expect("fit")))
+                .map(|it| Publisher::Waits(client.announce(&**it, ["here"]).expect("valid")))
                 .collect(),
             Rust::Tokio(runtime, client) => services
                 .iter()
-                .map(|it| Publisher::Tokio(runtime, client.announce(&**it, ["here"]).expect("fit")))
+                .map(|it| {
+                    Publisher::Tokio(runtime, client.announce(&**it, ["here"]).expect("valid"))
+                })
                 .collect(),
         };
         list.lists_until(&["here"]);
@@ -250,15 +252,15 @@ fn a_restart_shows_no_shorter_list_and_all_is_registered_again(cores: usize) {
         all_are_taken();
         let one_more = client
             .publish(&services[MANY - 1], &["there"])
-            .expect("taken");
+            .expect("accepted");
         assert_eq!(list.lists_until(&["here", "there"]), [2]);
         drop((publishers, one_more));
         list.lists_until(&[]);
     }
 }
-on_one_and_two_cores!(a_restart_shows_no_shorter_list_and_all_is_registered_again);
+on_one_and_two_cores!(the_client_reregisters_after_a_node_restart_and_no_list_shrinks);
 
-fn a_key_lets_publish_and_see_and_whoever_has_none_is_told_why(cores: usize) {
+fn a_key_allows_publishing_and_subscribing_and_a_missing_key_is_reported(cores: usize) {
     let node = Rollcall::start(cores);
     add_key(&node, "anonymous", &["--subscribe", "none"]);
     let secret = add_key(
@@ -268,7 +270,9 @@ fn a_key_lets_publish_and_see_and_whoever_has_none_is_told_why(cores: usize) {
     );
 
     for client in Rust::both(&at(&node).key("orders", &secret)) {
-        let _publisher = client.publish("orders", &["10.0.0.1:80"]).expect("taken");
+        let _publisher = client
+            .publish("orders", &["10.0.0.1:80"])
+            .expect("accepted");
         client.subscribe("orders").lists_until(&["10.0.0.1:80"]);
     }
 
@@ -286,9 +290,9 @@ fn a_key_lets_publish_and_see_and_whoever_has_none_is_told_why(cores: usize) {
         });
     }
 }
-on_one_and_two_cores!(a_key_lets_publish_and_see_and_whoever_has_none_is_told_why);
+on_one_and_two_cores!(a_key_allows_publishing_and_subscribing_and_a_missing_key_is_reported);
 
-fn it_speaks_tls_and_knows_whom_to(cores: usize) {
+fn the_client_uses_tls_and_verifies_the_server(cores: usize) {
     let certificates = Certificates::new();
     let options = Options::cores(cores).set("tls.bolt", "require");
     let node = Rollcall::with(certificates.with_client_tls(options));
@@ -301,23 +305,23 @@ fn it_speaks_tls_and_knows_whom_to(cores: usize) {
     };
 
     for client in Rust::both(&at(&node).tls(own(authority("nodes-ca.pem")))) {
-        let publisher = client.publish(SERVICE, &["10.0.0.1:80"]).expect("taken");
+        let publisher = client.publish(SERVICE, &["10.0.0.1:80"]).expect("accepted");
         client.subscribe(SERVICE).lists_until(&["10.0.0.1:80"]);
         publisher.unregister();
     }
 
-    let (settings, events) = heard(at(&node).tls(own(authority("clients-ca.pem"))));
+    let (settings, events) = with_events(at(&node).tls(own(authority("clients-ca.pem"))));
     let stranger = Client::connect(settings).expect("settings");
-    let _publisher = stranger.announce(SERVICE, ["10.0.0.66:80"]).expect("fit");
+    let _publisher = stranger.announce(SERVICE, ["10.0.0.66:80"]).expect("valid");
     let why = until(&events, |event| match event {
         Event::Unreached { why } => Some(why),
         _ => None,
     });
     assert!(why.contains("certificate"), "{why}");
 }
-on_one_and_two_cores!(it_speaks_tls_and_knows_whom_to);
+on_one_and_two_cores!(the_client_uses_tls_and_verifies_the_server);
 
-fn values_of_operators_arrive(cores: usize) {
+fn a_configurator_receives_the_value_that_an_operator_sets(cores: usize) {
     let node = Rollcall::start(cores);
     let client = Client::connect(at(&node)).expect("settings");
     let mut value = client.configure("switch").expect("a name");
@@ -328,7 +332,7 @@ fn values_of_operators_arrive(cores: usize) {
     assert_eq!(value.next(), Some(Some("on".to_owned())));
     assert_eq!(value.peek().as_deref(), Some("on"));
 }
-on_one_and_two_cores!(values_of_operators_arrive);
+on_one_and_two_cores!(a_configurator_receives_the_value_that_an_operator_sets);
 
 /// The client knows the other nodes from the server list that it fetched while its first node was
 /// up.
@@ -344,7 +348,7 @@ fn a_node_that_dies_is_replaced_by_another() {
             .list
             .is_empty()
     );
-    let (settings, events) = heard(at(&nodes[0]));
+    let (settings, events) = with_events(at(&nodes[0]));
     let connected = || {
         until(&events, |event| match event {
             Event::Connected { server } => Some(server),
@@ -353,18 +357,18 @@ fn a_node_that_dies_is_replaced_by_another() {
     };
 
     let client = Client::connect(settings).expect("settings");
-    let publisher = client.publish(SERVICE, ["10.0.0.1:80"]).expect("taken");
+    let publisher = client.publish(SERVICE, ["10.0.0.1:80"]).expect("accepted");
     let first = connected();
     let its_node = |node: &Rollcall| node.addresses.bolt.to_string() == first;
-    let place = nodes.iter().position(its_node).expect("one of them");
+    let place = nodes.iter().position(its_node).expect("the client's node");
     nodes[place].kill_now();
 
     assert_ne!(connected(), first);
-    publisher.republish(["10.0.0.1:81"]).expect("taken");
+    publisher.republish(["10.0.0.1:81"]).expect("accepted");
     let seen = observer
         .subscribe_in(Scope::Global, SERVICE)
         .expect("a name");
-    eventually("it is seen at another node", || {
+    eventually("another node lists the publisher", || {
         let list = seen.peek().unwrap_or_default();
         list.len() == 1 && &*list[0] == "10.0.0.1:81"
     });

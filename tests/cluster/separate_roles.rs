@@ -223,7 +223,5 @@ fn voters_that_have_no_other_role_change_completely_or_not_at_all() {
     eventually("the last meta node continues alone", || {
         manage(&nodes[0], "resetPeer", &ip(2))["success"] == true
     });
-    eventually("it is the only voter", || {
-        peers(&nodes[0]) == json!([ip(2)])
-    });
+    eventually("one voter is left", || peers(&nodes[0]) == json!([ip(2)]));
 }

@@ -69,7 +69,7 @@ fn a_taken_port_is_one_line_and_exit_code_69(cores: usize) {
             .iter()
             .find(|address| [taken.bolt, taken.session, taken.meta, taken.data].contains(address));
         assert!(
-            one_line(&said).contains(&port.expect("one is taken").port().to_string()),
+            one_line(&said).contains(&port.expect("a port in use").port().to_string()),
             "{said}"
         );
     }
@@ -89,7 +89,7 @@ fn a_data_directory_in_use_is_one_line_and_exit_code_69(cores: usize) {
 }
 on_one_and_two_cores!(a_data_directory_in_use_is_one_line_and_exit_code_69);
 
-fn what_operators_set_is_never_forgotten_silently(cores: usize) {
+fn damaged_admin_settings_fail_the_start(cores: usize) {
     let data_dir = tempfile::tempdir().expect("a temporary folder");
     std::fs::write(data_dir.path().join("operators.redb"), "damaged").expect("a temporary folder");
 
@@ -102,9 +102,9 @@ fn what_operators_set_is_never_forgotten_silently(cores: usize) {
         "{said}"
     );
 }
-on_one_and_two_cores!(what_operators_set_is_never_forgotten_silently);
+on_one_and_two_cores!(damaged_admin_settings_fail_the_start);
 
-fn a_port_left_to_the_system_is_told_in_the_log(cores: usize) {
+fn the_bound_port_is_logged(cores: usize) {
     let node = Rollcall::start(cores);
     let port = node.addresses.bolt.port().to_string();
 
@@ -116,7 +116,7 @@ fn a_port_left_to_the_system_is_told_in_the_log(cores: usize) {
         node.log()
     );
 }
-on_one_and_two_cores!(a_port_left_to_the_system_is_told_in_the_log);
+on_one_and_two_cores!(the_bound_port_is_logged);
 
 fn a_node_is_ready_soon(cores: usize) {
     binary();
@@ -166,7 +166,7 @@ fn an_unknown_flag_is_exit_code_64() {
 }
 
 #[test]
-fn no_cores_are_exit_code_64() {
+fn zero_cores_is_exit_code_64() {
     let (code, said) = outcome(&mut Cli::line("--cores 0").command());
 
     assert_eq!(code, Some(USAGE), "{said}");
@@ -175,29 +175,29 @@ fn no_cores_are_exit_code_64() {
 
 /// An operator can change the log filter without a restart.
 #[test]
-fn a_hangup_reads_the_filter_of_the_log_again_and_stops_nothing() {
+fn sighup_reloads_the_log_filter_and_keeps_connections_open() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("rollcall.toml");
-    std::fs::write(&file, "[log]\nfilter = \"info\"\n").expect("a folder of ours");
+    std::fs::write(&file, "[log]\nfilter = \"info\"\n").expect("a writable folder");
     let node = Rollcall::with(Options::cores(1).variable("ROLLCALL_CONFIG", file.display()));
     let mut client = node.client();
     client.heartbeat();
     assert!(node.logged("client connected").is_empty());
 
-    std::fs::write(&file, "[log]\nfilter = \"debug\"\n").expect("a folder of ours");
+    std::fs::write(&file, "[log]\nfilter = \"debug\"\n").expect("a writable folder");
     signal(node.pid(), "HUP");
-    eventually("the filter is read", || {
+    eventually("the filter is reloaded", || {
         !node.logged("log settings reloaded").is_empty()
     });
     let mut late = node.client();
     late.heartbeat();
 
-    eventually("more is logged", || {
+    eventually("debug lines are logged", || {
         !node.logged("client connected").is_empty()
     });
-    std::fs::write(&file, "[log]\nfilter = \"loud\"\n").expect("a folder of ours");
+    std::fs::write(&file, "[log]\nfilter = \"loud\"\n").expect("a writable folder");
     signal(node.pid(), "HUP");
-    eventually("the fault is told", || {
+    eventually("the error is logged", || {
         let told = "cannot reload the configuration; keeping the current log settings";
         !node.logged(told).is_empty()
     });
@@ -205,10 +205,10 @@ fn a_hangup_reads_the_filter_of_the_log_again_and_stops_nothing() {
 }
 
 #[test]
-fn a_service_manager_is_asked_to_wait_and_then_told() {
+fn systemd_gets_a_timeout_extension_before_the_ready_notification() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let path = folder.path().join("notify");
-    let manager = UnixDatagram::bind(&path).expect("a folder of ours");
+    let manager = UnixDatagram::bind(&path).expect("a writable folder");
     let _node = Rollcall::with(Options::cores(2).variable("NOTIFY_SOCKET", path.display()));
 
     let mut said = String::new();

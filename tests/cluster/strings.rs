@@ -29,7 +29,7 @@ fn the_bytes_of_a_string_are_those_that_were_sent(cores: usize) {
         .content
         .windows(mark.len())
         .position(|bytes| bytes == mark)
-        .expect("the string is in there");
+        .expect("the encoded string");
     let mut sent = whole;
     sent.content
         .splice(at..at + mark.len(), chunks.iter().copied());

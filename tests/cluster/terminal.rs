@@ -34,7 +34,7 @@ fn top(at: SocketAddr) -> (String, Vec<Vec<String>>) {
     (text, rows)
 }
 
-fn the_service_that_changes_most_is_on_top_with_those_who_publish_and_follow_it(cores: usize) {
+fn top_lists_the_busiest_service_first_with_its_publisher_and_subscriber_counts(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
     for service in ["quiet", "other"] {
@@ -55,14 +55,14 @@ fn the_service_that_changes_most_is_on_top_with_those_who_publish_and_follow_it(
     assert_eq!((&*rows[0][0], &*rows[0][2]), (ECHO, "1"), "{text}");
     assert_ne!(rows[0][1], "0", "{text}");
     assert!(text.contains("standalone node"), "{text}");
-    eventually("who is gone follows nothing", || {
+    eventually("the closed subscriber is not counted", || {
         top(node.addresses.data).1[0][3] == "2"
     });
 }
-on_one_and_two_cores!(the_service_that_changes_most_is_on_top_with_those_who_publish_and_follow_it);
+on_one_and_two_cores!(top_lists_the_busiest_service_first_with_its_publisher_and_subscriber_counts);
 
 #[test]
-fn any_node_of_a_cluster_tells_what_changes_anywhere_and_how_busy_the_others_are() {
+fn top_on_any_node_shows_the_changes_and_load_of_the_whole_cluster() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all();
     let mut client = nodes[0].client();
@@ -212,8 +212,8 @@ fn subscribe_prints_one_line_for_each_value() {
 
     let lines = BufReader::new(subscribe.stdout.take().expect("piped")).lines();
     let lines: Vec<_> = lines.map_while(Result::ok).take(2).collect();
-    subscribe.kill().expect("it is ours");
-    subscribe.wait().expect("it ends");
+    subscribe.kill().expect("a child process");
+    subscribe.wait().expect("it exits");
 
     assert_plain(&lines[0]);
     assert!(lines[1].starts_with("+ 10.0.0.2:80?") && lines[1].len() > 70_000);
@@ -248,7 +248,7 @@ fn both_log_formats_escape_control_characters() {
         // The node writes its whole log before it exits.
         signal(node.id(), "TERM");
         let lines: Vec<_> = log.collect();
-        node.wait().expect("it ends");
+        node.wait().expect("it exits");
 
         assert!(is_ready && is_added, "{format}");
         let line = lines

@@ -29,7 +29,7 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
 
     certificates.run_tls("revoke", &["another"]);
     signal(node.pid(), "HUP");
-    eventually("it is refused", || !status("another").0);
+    eventually("the certificate is refused", || !status("another").0);
     assert!(
         status("another").1.contains("CertificateRevoked"),
         "{:?}",
@@ -43,7 +43,7 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
         "sign",
         &["node", "--for", "node", "--hosts", "elsewhere.example"],
     );
-    eventually("it shows another certificate", || !status("operator").0);
+    eventually("the node changes its certificate", || !status("operator").0);
     assert!(
         status("operator").1.contains("certificate"),
         "{:?}",
@@ -59,7 +59,7 @@ fn revoking_a_name_revokes_all_its_earlier_certificates_and_no_later_one() {
         for extension in ["pem", "key"] {
             let [from, to] =
                 ["alice", copy].map(|name| certificates.file(&format!("{name}.{extension}")));
-            std::fs::copy(from, to).expect("a file of ours");
+            std::fs::copy(from, to).expect("a writable file");
         }
     };
     sign("unrecorded");
@@ -69,7 +69,7 @@ fn revoking_a_name_revokes_all_its_earlier_certificates_and_no_later_one() {
     sign("current");
     certificates.run_tls("revoke", &["alice"]);
     sign("between");
-    std::fs::remove_file(certificates.file("alice.pem")).expect("a file of ours");
+    std::fs::remove_file(certificates.file("alice.pem")).expect("a writable file");
     certificates.run_tls("revoke", &["alice"]);
     sign("later");
 
@@ -93,7 +93,7 @@ fn an_unknown_name_is_revoked_only_on_request_and_a_node_at_its_own_authority() 
     };
     let has_list = || {
         let authority = std::fs::read_to_string(certificates.file("nodes-ca.pem"));
-        authority.expect("a file of ours").contains("X509 CRL")
+        authority.expect("a writable file").contains("X509 CRL")
     };
 
     assert_eq!(revoke(&["clinet"]), Some(64));

@@ -25,12 +25,12 @@ fn client(kind: ClientKind, node: &Rollcall, name: &str, secret: &str) -> SimCli
     client
 }
 
-fn clients_publish_and_see_what_their_keys_let_them(cores: usize) {
+fn clients_publish_and_subscribe_as_their_keys_allow(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).with_nacos());
     let mut stranger = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
     stranger.subscribe("sees", "orders", "dataCenter");
 
-    eventually("the stranger is here", || {
+    eventually("the anonymous client connects", || {
         node.metric("rollcall_connections") == 1
     });
 
@@ -49,7 +49,7 @@ fn clients_publish_and_see_what_their_keys_let_them(cores: usize) {
     provider.publish("serves", "orders", &["10.0.0.1:80".into()]);
     stranger.lists_until_strings("sees", &["10.0.0.1:80"]);
     stranger.publish("pretends", "orders", &["10.0.0.66:80".into()]);
-    eventually("the stranger is refused", || {
+    eventually("the anonymous client is refused", || {
         node.metric("rollcall_registrations_denied_total") > 0
     });
     let denied = node.metric("rollcall_registrations_denied_total");
@@ -86,4 +86,4 @@ fn clients_publish_and_see_what_their_keys_let_them(cores: usize) {
     run_access_ok(&node, &["remove-key", "orders"]);
     stranger.lists_until("sees", |seen| seen.strings().is_empty());
 }
-on_one_and_two_cores!(clients_publish_and_see_what_their_keys_let_them);
+on_one_and_two_cores!(clients_publish_and_subscribe_as_their_keys_allow);

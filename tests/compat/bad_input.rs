@@ -4,7 +4,7 @@ use rollcall_tests::bystander::Bystander;
 use rollcall_tests::frame::Frame;
 use rollcall_tests::{CLOSE_TIMEOUT, Rollcall, cpu};
 
-fn half_a_frame_for_ever_is_closed(cores: usize) {
+fn an_incomplete_frame_times_out_and_closes_its_connection(cores: usize) {
     let frame = Frame::request(1, "a.Class", vec![b'N'; 40]).encode();
     let node = Rollcall::start(cores);
     let mut neighbour = Bystander::connect(&node);
@@ -25,4 +25,4 @@ fn half_a_frame_for_ever_is_closed(cores: usize) {
 
     neighbour.assert_unaffected();
 }
-on_one_and_two_cores!(half_a_frame_for_ever_is_closed);
+on_one_and_two_cores!(an_incomplete_frame_times_out_and_closes_its_connection);

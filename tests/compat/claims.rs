@@ -10,7 +10,7 @@ fn all_listed(node: &Rollcall, services: &[String]) {
     observer.lists_until(services, &["value"]);
 }
 
-fn published_clients_that_are_cut_while_the_node_stands_still_are_all_listed_again(cores: usize) {
+fn third_party_clients_that_reconnect_during_a_stall_are_listed_again(cores: usize) {
     for kind in [ClientKind::Java("6.5.6"), ClientKind::Node] {
         let node = Rollcall::start(cores);
         let relay = Relay::to(node.addresses.bolt);
@@ -27,19 +27,15 @@ fn published_clients_that_are_cut_while_the_node_stands_still_are_all_listed_aga
         freeze(node.pid());
         for _ in 0..3 {
             relay.cut_clients();
-            eventually("the client is at the relay again", || {
-                relay.connections() > 0
-            });
+            eventually("the client reconnects", || relay.connections() > 0);
         }
         signal(node.pid(), "CONT");
         relay.release();
 
-        eventually("nobody but the client is connected", || {
+        eventually("only the client is connected", || {
             node.metric("rollcall_connections") == 1
         });
         all_listed(&node, &services);
     }
 }
-on_one_and_two_cores!(
-    published_clients_that_are_cut_while_the_node_stands_still_are_all_listed_again
-);
+on_one_and_two_cores!(third_party_clients_that_reconnect_during_a_stall_are_listed_again);

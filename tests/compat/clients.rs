@@ -37,7 +37,7 @@ fn all_see(clients: &mut [SimClient], strings: &[Text]) {
     }
 }
 
-fn every_published_client_sees_every_other_register_change_and_leave(cores: usize) {
+fn every_third_party_client_sees_every_other_register_change_and_leave(cores: usize) {
     let node = Rollcall::start(cores);
     let mut clients = connected(&node, &EVERY_CLIENT);
 
@@ -73,9 +73,9 @@ fn every_published_client_sees_every_other_register_change_and_leave(cores: usiz
             .for_each(|scope| drop(client.lists_until(scope, |seen| seen.zones.is_empty())));
     }
 }
-on_one_and_two_cores!(every_published_client_sees_every_other_register_change_and_leave);
+on_one_and_two_cores!(every_third_party_client_sees_every_other_register_change_and_leave);
 
-fn a_subscriber_that_comes_late_is_told_at_once(cores: usize) {
+fn a_late_subscriber_gets_the_current_list_in_its_first_push(cores: usize) {
     let node = Rollcall::start(cores);
     let mut publisher = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
     publisher.publish("service", "service", &["one".into(), "two".into()]);
@@ -97,7 +97,7 @@ fn a_subscriber_that_comes_late_is_told_at_once(cores: usize) {
         assert_eq!(client.peek("zone")["DEFAULT_ZONE"], ["one", "two"]);
     }
 }
-on_one_and_two_cores!(a_subscriber_that_comes_late_is_told_at_once);
+on_one_and_two_cores!(a_late_subscriber_gets_the_current_list_in_its_first_push);
 
 fn scope_zone_shows_the_subscribers_own_zone_and_wider_scopes_show_all(cores: usize) {
     let node = Rollcall::start(cores);
@@ -168,7 +168,7 @@ fn a_killed_publisher_leaves_every_list(cores: usize) {
 }
 on_one_and_two_cores!(a_killed_publisher_leaves_every_list);
 
-fn a_configurator_hears_the_first_value_every_update_and_the_removal(cores: usize) {
+fn a_configurator_receives_the_first_value_every_update_and_the_removal(cores: usize) {
     let node = Rollcall::start(cores);
     for kind in EVERY_CLIENT {
         let setting = format!("setting of {kind:?}");
@@ -192,7 +192,7 @@ fn a_configurator_hears_the_first_value_every_update_and_the_removal(cores: usiz
         client.config_until("early", None);
     }
 }
-on_one_and_two_cores!(a_configurator_hears_the_first_value_every_update_and_the_removal);
+on_one_and_two_cores!(a_configurator_receives_the_first_value_every_update_and_the_removal);
 
 fn a_hundred_republishes_end_with_the_last(cores: usize) {
     let node = Rollcall::start(cores);
@@ -219,7 +219,7 @@ fn a_hundred_republishes_end_with_the_last(cores: usize) {
 }
 on_one_and_two_cores!(a_hundred_republishes_end_with_the_last);
 
-fn two_hundred_subscribers_of_one_client_are_all_told(cores: usize) {
+fn two_hundred_subscribers_of_one_client_are_all_notified(cores: usize) {
     let node = Rollcall::start(cores);
     let mut publisher = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
     let mut client = SimClient::connected_to(ClientKind::Java("5.4.2"), &node);
@@ -239,7 +239,7 @@ fn two_hundred_subscribers_of_one_client_are_all_told(cores: usize) {
         .iter()
         .for_each(|name| drop(client.lists_until_strings(name, &["news"])));
 }
-on_one_and_two_cores!(two_hundred_subscribers_of_one_client_are_all_told);
+on_one_and_two_cores!(two_hundred_subscribers_of_one_client_are_all_notified);
 
 fn a_tenant_sees_only_its_own(cores: usize) {
     let node = Rollcall::start(cores);

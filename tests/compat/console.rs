@@ -8,7 +8,7 @@ const TOKEN: &str = "correct-horse-battery";
 const SHOP: &str = "com.example.Shop%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT_GROUP";
 
 #[test]
-fn a_browser_shows_who_comes_and_goes_and_changes_something_only_with_the_secret() {
+fn a_browser_shows_live_providers_and_needs_the_token_for_changes() {
     let mut browser = Browser::start();
     let node = Rollcall::with(Options::cores(2).set("admin.token", TOKEN));
     let at = |path: &str| format!("http://{}/console{path}", node.addresses.meta);
@@ -54,7 +54,7 @@ fn a_browser_shows_who_comes_and_goes_and_changes_something_only_with_the_secret
     browser.fill("Secret", TOKEN);
     browser.click("Sign in");
     browser.wait_for("button", "Disable clients");
-    assert!(!is_off(), "it only asks");
+    assert!(!is_off(), "not yet confirmed");
     browser.click("Disable clients");
     browser.wait_for("[role=status]", "Done.");
     assert!(is_off());

@@ -45,7 +45,7 @@ fn dig(server: SocketAddr, words: &[&str]) -> String {
 }
 
 /// The data of the answer records, sorted.
-fn told(server: SocketAddr, words: &[&str]) -> Vec<String> {
+fn answers(server: SocketAddr, words: &[&str]) -> Vec<String> {
     let text = dig(server, &[words, &["+short"]].concat());
     let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
     lines.sort();
@@ -58,7 +58,7 @@ fn status(server: SocketAddr, words: &[&str]) -> String {
     status.split(',').next().unwrap_or_default().to_owned()
 }
 
-fn who_provides_a_service_is_told_for_as_long_as_it_lives(cores: usize) {
+fn a_provider_resolves_while_it_is_connected(cores: usize) {
     let (node, at) = serving(Options::cores(cores));
     let mut one = node.client();
     publish(
@@ -74,26 +74,30 @@ fn who_provides_a_service_is_told_for_as_long_as_it_lives(cores: usize) {
     );
 
     let name = "com.example.Echo.rollcall";
-    assert_eq!(told(at, &[name]), ["10.0.0.1"]);
-    assert_eq!(told(at, &[name, "AAAA"]), ["fd00::2"]);
+    assert_eq!(answers(at, &[name]), ["10.0.0.1"]);
+    assert_eq!(answers(at, &[name, "AAAA"]), ["fd00::2"]);
     let places = [
         "0 10 12201 fd00--2--ip.rollcall.",
         "0 20 12200 10-0-0-1--ip.rollcall.",
     ];
-    assert_eq!(told(at, &[name, "SRV"]), places);
-    assert_eq!(told(at, &["10-0-0-1--ip.rollcall"]), ["10.0.0.1"]);
+    assert_eq!(answers(at, &[name, "SRV"]), places);
+    assert_eq!(answers(at, &["10-0-0-1--ip.rollcall"]), ["10.0.0.1"]);
     let texts = ["\"10.0.0.1:12200?weight=2\"", "\"bolt://[fd00::2]:12201\""];
-    assert_eq!(told(at, &["+tcp", name, "TXT"]), texts);
+    assert_eq!(answers(at, &["+tcp", name, "TXT"]), texts);
 
     one.close();
-    eventually("who is gone is not told", || told(at, &[name]).is_empty());
+    eventually("the closed provider is removed", || {
+        answers(at, &[name]).is_empty()
+    });
     assert_eq!(status(at, &[name]), "NOERROR");
     publish(&mut other, &Registration::new(ECHO, "third"), "10.0.0.3:80");
-    eventually("who comes is told", || told(at, &[name]) == ["10.0.0.3"]);
+    eventually("the new provider resolves", || {
+        answers(at, &[name]) == ["10.0.0.3"]
+    });
 }
-on_one_and_two_cores!(who_provides_a_service_is_told_for_as_long_as_it_lives);
+on_one_and_two_cores!(a_provider_resolves_while_it_is_connected);
 
-fn a_name_means_one_service_and_nobody_elses(cores: usize) {
+fn a_name_resolves_to_exactly_one_service(cores: usize) {
     let (node, at) = serving(Options::cores(cores));
     let mut client = node.client();
     let grouped = |group: &str, id: &str| Registration {
@@ -104,22 +108,25 @@ fn a_name_means_one_service_and_nobody_elses(cores: usize) {
     publish(&mut client, &grouped("blue", "other"), "10.0.0.2:80");
 
     assert_eq!(
-        told(at, &["com.example.Echo--3a1.0--40DEFAULT.rollcall"]),
+        answers(at, &["com.example.Echo--3a1.0--40DEFAULT.rollcall"]),
         ["10.0.0.1"]
     );
     assert_eq!(
-        told(at, &["com.example.Echo:1.0@DEFAULT._blue.rollcall"]),
+        answers(at, &["com.example.Echo:1.0@DEFAULT._blue.rollcall"]),
         ["10.0.0.2"]
     );
 
     assert_eq!(status(at, &["nobody.rollcall"]), "NXDOMAIN");
     assert_eq!(status(at, &["example.com"]), "REFUSED");
     assert_eq!(status(at, &["rollcall", "NS"]), "NOERROR");
-    assert_eq!(told(at, &["rollcall", "NS"]), ["127-0-0-1--ip.rollcall."]);
+    assert_eq!(
+        answers(at, &["rollcall", "NS"]),
+        ["127-0-0-1--ip.rollcall."]
+    );
 }
-on_one_and_two_cores!(a_name_means_one_service_and_nobody_elses);
+on_one_and_two_cores!(a_name_resolves_to_exactly_one_service);
 
-fn a_service_is_found_in_letters_of_any_case_and_by_its_hash(cores: usize) {
+fn a_service_resolves_case_insensitively_and_by_its_hash(cores: usize) {
     let (node, at) = serving(Options::cores(cores));
     let mut client = node.client();
     publish(&mut client, &Registration::new(ECHO, "one"), "10.0.0.1:80");
@@ -130,8 +137,8 @@ fn a_service_is_found_in_letters_of_any_case_and_by_its_hash(cores: usize) {
         "10.0.0.2:80",
     );
 
-    assert_eq!(told(at, &["com.example.echo.rollcall"]), ["10.0.0.1"]);
-    assert_eq!(told(at, &["COM.EXAMPLE.ECHO.ROLLCALL"]), ["10.0.0.1"]);
+    assert_eq!(answers(at, &["com.example.echo.rollcall"]), ["10.0.0.1"]);
+    assert_eq!(answers(at, &["COM.EXAMPLE.ECHO.ROLLCALL"]), ["10.0.0.1"]);
     // A resolver that queries label by label must not get NXDOMAIN for a parent name.
     assert_eq!(status(at, &["example.Echo.rollcall"]), "NOERROR");
     assert_eq!(status(at, &["xample.Echo.rollcall"]), "NXDOMAIN");
@@ -141,11 +148,11 @@ fn a_service_is_found_in_letters_of_any_case_and_by_its_hash(cores: usize) {
         .args(["-c", &format!("echo {hash}--hash.rollcall"), &long])
         .output();
     let name = String::from_utf8(name.expect("a shell").stdout).expect("text");
-    assert_eq!(told(at, &[name.trim()]), ["10.0.0.2"]);
+    assert_eq!(answers(at, &[name.trim()]), ["10.0.0.2"]);
 }
-on_one_and_two_cores!(a_service_is_found_in_letters_of_any_case_and_by_its_hash);
+on_one_and_two_cores!(a_service_resolves_case_insensitively_and_by_its_hash);
 
-fn a_long_answer_is_had_by_tcp(cores: usize) {
+fn a_long_answer_is_truncated_over_udp_and_complete_over_tcp(cores: usize) {
     let (node, at) = serving(Options::cores(cores));
     let mut client = node.client();
     let service = Registration::new("many", "all");
@@ -158,12 +165,12 @@ fn a_long_answer_is_had_by_tcp(cores: usize) {
     assert!(cut.contains(" tc ") && cut.contains("ANSWER: 74"), "{cut}");
 
     // `dig` retries over TCP on its own.
-    assert_eq!(told(at, &["many.rollcall"]).len(), 1_000);
+    assert_eq!(answers(at, &["many.rollcall"]).len(), 1_000);
 }
-on_one_and_two_cores!(a_long_answer_is_had_by_tcp);
+on_one_and_two_cores!(a_long_answer_is_truncated_over_udp_and_complete_over_tcp);
 
 #[test]
-fn whoever_is_in_a_zone_is_told_of_it_alone_where_that_is_wanted() {
+fn own_zone_only_prefers_the_providers_in_the_zone_of_the_client() {
     let options = Options::cores(1).set("dns.zones", "127.0.0.0/8=east");
     let (node, at) = serving(options.set("dns.own_zone_only", true));
     let mut client = node.client();
@@ -172,7 +179,7 @@ fn whoever_is_in_a_zone_is_told_of_it_alone_where_that_is_wanted() {
         &Registration::new("shop", "far").zone("west"),
         "10.0.0.1:80",
     );
-    assert_eq!(told(at, &["shop.rollcall"]), ["10.0.0.1"]);
+    assert_eq!(answers(at, &["shop.rollcall"]), ["10.0.0.1"]);
 
     publish(
         &mut client,
@@ -180,28 +187,28 @@ fn whoever_is_in_a_zone_is_told_of_it_alone_where_that_is_wanted() {
         "10.0.0.2:80",
     );
 
-    eventually("it is told", || {
-        told(at, &["shop.rollcall"]) == ["10.0.0.2"]
+    eventually("the provider resolves", || {
+        answers(at, &["shop.rollcall"]) == ["10.0.0.2"]
     });
 }
 
 #[test]
-fn who_asks_is_told_what_the_anonymous_may_see() {
+fn queries_have_the_permissions_of_the_anonymous_key() {
     let (node, at) = serving(Options::cores(1));
     let mut client = node.client();
     for name in ["shop", "orders"] {
         publish(&mut client, &Registration::new(name, name), "10.0.0.1:80");
-        assert_eq!(told(at, &[&format!("{name}.rollcall")]), ["10.0.0.1"]);
+        assert_eq!(answers(at, &[&format!("{name}.rollcall")]), ["10.0.0.1"]);
     }
 
     Cli::line("access add-key anonymous --subscribe shop --publish *")
         .at(node.addresses.meta)
         .ok();
 
-    eventually("what may not be seen is refused", || {
+    eventually("the forbidden name is refused", || {
         status(at, &["orders.rollcall"]) == "REFUSED"
     });
-    assert_eq!(told(at, &["shop.rollcall"]), ["10.0.0.1"]);
+    assert_eq!(answers(at, &["shop.rollcall"]), ["10.0.0.1"]);
 }
 
 /// The tests of RFC 8906, section 8: the options of `dig`, what it must print, and what not.
@@ -276,23 +283,23 @@ fn question() -> Vec<u8> {
 }
 
 #[test]
-fn strangers_who_say_anything_keep_nobody_from_an_answer() {
+fn malformed_queries_do_not_block_valid_ones() {
     let (node, at) = serving(Options::cores(1));
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     socket.connect(at).expect("an address");
     socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a time");
     let question = question();
     for end in 0..question.len() {
-        socket.send(&question[..end]).expect("room");
+        socket.send(&question[..end]).expect("a write");
         let mut longer = vec![0xC0; 2_000];
         longer[..end].copy_from_slice(&question[..end]);
-        socket.send(&longer).expect("room");
+        socket.send(&longer).expect("a write");
     }
     for place in 0..question.len() {
         for byte in [0, 0x3f, 0x80, 0xC0, 0xff] {
             let mut other = question.clone();
             other[place] = byte;
-            socket.send(&other).expect("room");
+            socket.send(&other).expect("a write");
         }
     }
     // Names of services that will never exist.
@@ -300,14 +307,14 @@ fn strangers_who_say_anything_keep_nobody_from_an_answer() {
         let mut other = question.clone();
         let digits = format!("{number:04}");
         other[13..17].copy_from_slice(digits.as_bytes());
-        socket.send(&other).expect("room");
+        socket.send(&other).expect("a write");
     }
-    let mut stream = TcpStream::connect(at).expect("it listens");
-    stream.write_all(&[0xff; 64]).expect("room");
+    let mut stream = TcpStream::connect(at).expect("an open port");
+    stream.write_all(&[0xff; 64]).expect("a write");
     assert_eq!(
         stream.read(&mut [0; 9]).unwrap_or(0),
         0,
-        "no question is so long"
+        "an oversized query closes the connection"
     );
 
     eventually("the name does not exist", || {
@@ -320,8 +327,8 @@ fn strangers_who_say_anything_keep_nobody_from_an_answer() {
         &Registration::new("shop", "one"),
         "10.0.0.1:80",
     );
-    eventually("it is told", || {
-        told(at, &["shop.rollcall"]) == ["10.0.0.1"]
+    eventually("the provider resolves", || {
+        answers(at, &["shop.rollcall"]) == ["10.0.0.1"]
     });
     assert!(node.metric("rollcall_dns_names") <= 4_096);
 }

@@ -8,7 +8,7 @@ use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::{Options, Rollcall, drivers};
 use serde_json::json;
 
-use crate::plain::proxies::Proxy;
+use crate::v1_api::proxies::Proxy;
 
 /// The number of cases, including the one that only strict mode runs.
 const CASES: usize = 146;

@@ -43,7 +43,7 @@ fn an_idle_publisher_stays() {
     assert_eq!(
         node.addresses.connections("").len(),
         connections,
-        "nobody was cut"
+        "no client was disconnected"
     );
     publishers[0].republish("service", &["news".into()]);
     observer.lists_until_strings("list", &["news", "publisher 1", "publisher 2"]);

@@ -20,10 +20,10 @@ fn a_list_is_held_for_ten_seconds_at_most(cores: usize) {
     let took = began.elapsed();
     assert!(took >= Duration::from_secs(10), "{took:?}");
     timing::report("a held list is released", took, Duration::from_secs(15));
-    assert_eq!(list.strings(), ["before"], "it is better than nothing");
+    assert_eq!(list.strings(), ["before"], "the restored list is pushed");
     assert!(
         list.version > version_limit.wire(),
-        "above whatever was shown last"
+        "the version must exceed the limit"
     );
 }
 on_one_and_two_cores!(a_list_is_held_for_ten_seconds_at_most);

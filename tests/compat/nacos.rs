@@ -115,7 +115,7 @@ fn every_nacos_client_sees_every_other_register_change_and_leave(cores: usize) {
 }
 on_one_and_two_cores!(every_nacos_client_sees_every_other_register_change_and_leave);
 
-fn clients_of_both_worlds_find_each_other(cores: usize) {
+fn nacos_and_sofaregistry_clients_discover_each_other(cores: usize) {
     let node = node(cores);
     let mut nacos = SimClient::connected_to(NEWEST, &node);
     let mut provider = SimClient::connected_to(NEWEST, &node);
@@ -145,11 +145,9 @@ fn clients_of_both_worlds_find_each_other(cores: usize) {
     nacos.lists_until_strings("sees", &["10.0.0.2:12200?app=shop"]);
     other.lists_until_strings("sees", &all[1..]);
 }
-on_one_and_two_cores!(clients_of_both_worlds_find_each_other);
+on_one_and_two_cores!(nacos_and_sofaregistry_clients_discover_each_other);
 
-fn a_node_that_was_killed_or_stopped_comes_back_and_no_nacos_client_sees_a_list_without_the_living(
-    cores: usize,
-) {
+fn live_nacos_instances_stay_listed_through_a_kill_or_stop_of_the_node(cores: usize) {
     let mut node = node(cores);
     let mut providers = Vec::new();
     for kind in EVERY_NACOS_CLIENT {
@@ -176,7 +174,9 @@ fn a_node_that_was_killed_or_stopped_comes_back_and_no_nacos_client_sees_a_list_
 
         // A reconnecting client rejects calls. It republishes its instances on its own.
         let published = format!("Publisher count: {}", all.len());
-        eventually("all are back", || node.counts().contains(&published));
+        eventually("all clients reregister", || {
+            node.counts().contains(&published)
+        });
         let newer = format!("10.0.0.1:{port}");
         providers[0].republish("serves", &[newer.as_str().into()]);
         let seen = observer.lists_until_strings("sees", &[&[newer], others].concat());
@@ -184,9 +184,7 @@ fn a_node_that_was_killed_or_stopped_comes_back_and_no_nacos_client_sees_a_list_
         assert_eq!(shrunk, None);
     }
 }
-on_one_and_two_cores!(
-    a_node_that_was_killed_or_stopped_comes_back_and_no_nacos_client_sees_a_list_without_the_living
-);
+on_one_and_two_cores!(live_nacos_instances_stay_listed_through_a_kill_or_stop_of_the_node);
 
 /// The Node client and the older clients either have no API for persistent instances or use the
 /// same one as these.
@@ -199,7 +197,7 @@ const PERSISTENT: [ClientKind; 5] = [
 ];
 
 #[test]
-fn what_clients_register_as_persistent_outlives_them_and_the_node_that_published_it() {
+fn persistent_instances_outlive_their_clients_and_their_node() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all_with_nacos();
     let mut clients: Vec<_> = (PERSISTENT.iter().zip(nodes.iter().cycle()))
@@ -216,7 +214,7 @@ fn what_clients_register_as_persistent_outlives_them_and_the_node_that_published
     }
 
     observer.lists_until_strings("sees", &instances);
-    let last = clients.pop().expect("five");
+    let last = clients.pop().expect("a client");
     last.kill();
     clients.drain(..3).for_each(SimClient::kill);
     // Wait longer than the grace period for the clients of a lost node.
@@ -264,7 +262,7 @@ fn always_finds_a_provider(kind: ClientKind) {
 }
 
 #[test]
-fn one_open_port_is_enough_for_clients_that_are_told_so() {
+fn clients_configured_for_one_port_work_without_the_grpc_port() {
     let node = Rollcall::with(Options::cores(2).with_nacos().set("nacos.grpc", "off"));
     let clients = [ClientKind::NacosOnePort, ClientKind::NacosNode];
     let clients = clients.map(|kind| SimClient::connected_to(kind, &node));
@@ -335,7 +333,7 @@ fn nacos_clients_of_a_cluster_share_their_lists_whichever_node_they_ask() {
 }
 
 #[test]
-fn whoever_speaks_no_http2_is_closed_and_others_notice_nothing() {
+fn invalid_http2_closes_only_its_own_connection() {
     let node = node(1);
     let mut address = node.nacos();
     address.set_port(address.port() + 1_000);
@@ -347,8 +345,8 @@ fn whoever_speaks_no_http2_is_closed_and_others_notice_nothing() {
         &[0xff; 100],
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff\xff\xff\xff\xff\xff\xff",
     ] {
-        let mut stranger = TcpStream::connect(address).expect("it listens");
-        stranger.write_all(garbage).expect("it reads");
+        let mut stranger = TcpStream::connect(address).expect("an open port");
+        stranger.write_all(garbage).expect("a write");
         let timeout = Some(Duration::from_secs(10));
         stranger.set_read_timeout(timeout).expect("a socket");
         // A reset also counts as a close.

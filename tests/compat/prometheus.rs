@@ -110,7 +110,7 @@ fn prometheus_logs_in_and_scrapes_the_instances_of_every_protocol() {
 
     let prometheus = Prometheus::start(&[node.nacos()], Some(&key));
 
-    eventually("each is scraped", || {
+    eventually("each target is scraped", || {
         let targets = prometheus.targets();
         let up = targets.iter().filter(|it| it["health"] == "up");
         let mut services: Vec<_> = up
@@ -134,7 +134,9 @@ fn prometheus_keeps_its_targets_and_finds_new_ones_when_a_node_is_killed() {
         provider.borrow_mut().heartbeat();
         prometheus.targets().len()
     };
-    eventually("it has all targets", || count_targets() == services.len());
+    eventually("all targets are found", || {
+        count_targets() == services.len()
+    });
 
     nodes[2].kill();
 
@@ -142,7 +144,7 @@ fn prometheus_keeps_its_targets_and_finds_new_ones_when_a_node_is_killed() {
     eventually("the lease is accepted", || {
         http::request(nodes[0].nacos(), "PUT", &lease, None).status == 200
     });
-    eventually("it has the new target, and has lost none", || {
+    eventually("the new target is found", || {
         let count = count_targets();
         assert!(count >= services.len(), "{count} targets");
         count == services.len() + 1

@@ -38,7 +38,7 @@ fn a_client_whose_connection_is_refused_comes_back_when_there_is_room() {
     }
 }
 
-fn what_can_never_be_taken_is_asked_once_by_every_published_client(cores: usize) {
+fn no_third_party_client_retries_a_permanent_refusal(cores: usize) {
     let node = Rollcall::start(cores);
     let of = |kind: &_| SimClient::connected_to(*kind, &node);
     let mut clients: Vec<SimClient> = EVERY_CLIENT.iter().map(of).collect();
@@ -50,7 +50,7 @@ fn what_can_never_be_taken_is_asked_once_by_every_published_client(cores: usize)
         client.publish("long", long.clone(), &[]);
     }
     let asked = clients.len() as u64;
-    eventually("each has asked", || node.metric(TOO_LONG) >= asked);
+    eventually("each client is refused", || node.metric(TOO_LONG) >= asked);
     // A client that retries does so twice a second.
     for client in &mut clients {
         client.lists_during("watch", Duration::from_millis(500));
@@ -69,9 +69,9 @@ fn what_can_never_be_taken_is_asked_once_by_every_published_client(cores: usize)
             .is_some_and(|reason| reason.contains("1024"))
     );
 }
-on_one_and_two_cores!(what_can_never_be_taken_is_asked_once_by_every_published_client);
+on_one_and_two_cores!(no_third_party_client_retries_a_permanent_refusal);
 
-fn what_an_earlier_publisher_keeps_out_is_taken_when_that_is_gone(cores: usize) {
+fn a_publisher_refused_by_a_full_list_is_accepted_once_there_is_room(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).set("session.list_bytes_max", 1 << 20));
     let of = |kind: &_| SimClient::connected_to(*kind, &node);
     let clients: Vec<SimClient> = ONE_OF_EACH.iter().map(of).collect();
@@ -83,7 +83,7 @@ fn what_an_earlier_publisher_keeps_out_is_taken_when_that_is_gone(cores: usize) 
         let refused = node.metric(REFUSED);
 
         client.publish("mine", "service", &large);
-        eventually("it has asked and asked again", || {
+        eventually("the client has retried", || {
             node.metric(REFUSED) >= refused + 2
         });
         first.close();
@@ -94,4 +94,4 @@ fn what_an_earlier_publisher_keeps_out_is_taken_when_that_is_gone(cores: usize) 
         client.lists_until("watch", |seen| seen.zones.is_empty());
     }
 }
-on_one_and_two_cores!(what_an_earlier_publisher_keeps_out_is_taken_when_that_is_gone);
+on_one_and_two_cores!(a_publisher_refused_by_a_full_list_is_accepted_once_there_is_room);

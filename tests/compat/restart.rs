@@ -40,7 +40,7 @@ fn survives(cores: usize, end: impl Fn(&mut Rollcall)) {
             assert_eq!(
                 list.strings().len(),
                 values.len(),
-                "{:?} was shown a wrong list: {lists:#?}",
+                "{:?} received a wrong list: {lists:#?}",
                 client.kind
             );
         }
@@ -48,21 +48,21 @@ fn survives(cores: usize, end: impl Fn(&mut Rollcall)) {
     let counts = node.counts();
     assert_eq!(
         counts, "Subscriber count: 5, Publisher count: 5, Watcher count: 0",
-        "lost or doubled"
+        "registrations were lost or duplicated"
     );
 }
 
-fn clients_survive_a_restart_in_order(cores: usize) {
+fn clients_survive_a_graceful_restart(cores: usize) {
     survives(cores, |node| assert_eq!(node.stop().code(), Some(0)));
 }
-on_one_and_two_cores!(clients_survive_a_restart_in_order);
+on_one_and_two_cores!(clients_survive_a_graceful_restart);
 
 fn clients_survive_a_crash(cores: usize) {
     survives(cores, Rollcall::kill);
 }
 on_one_and_two_cores!(clients_survive_a_crash);
 
-fn a_configuration_value_is_told_again_after_the_clients_come_back(cores: usize) {
+fn a_reconnected_client_receives_the_current_configuration_value(cores: usize) {
     use rollcall_tests::{ClientKind, Relay};
     let node = Rollcall::start(cores);
     let relay = Relay::to(node.addresses.bolt);
@@ -78,4 +78,4 @@ fn a_configuration_value_is_told_again_after_the_clients_come_back(cores: usize)
 
     client.config_until("setting", Some("meanwhile"));
 }
-on_one_and_two_cores!(a_configuration_value_is_told_again_after_the_clients_come_back);
+on_one_and_two_cores!(a_reconnected_client_receives_the_current_configuration_value);

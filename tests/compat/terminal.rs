@@ -18,10 +18,10 @@ fn publish(client: &mut RawClient, service: &str, version: i64, value: &str) {
 
 /// A `PATH` that includes the directory of `rollcall`.
 fn path() -> OsString {
-    let folder = binary().parent().expect("it is in one").to_owned();
+    let folder = binary().parent().expect("a parent folder").to_owned();
     let usual = std::env::var_os("PATH").unwrap_or_default();
     let folders = std::iter::once(folder).chain(std::env::split_paths(&usual));
-    std::env::join_paths(folders).expect("as it was")
+    std::env::join_paths(folders).expect("a valid PATH")
 }
 
 /// Types this text into bash on a pseudo-terminal and returns the output.
@@ -38,11 +38,11 @@ fn bash(typed: &str) -> String {
         .env("INPUTRC", "/dev/null")
         .env("TERM", "dumb");
     let shell = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-    let mut shell = shell.expect("`script` is on every Debian");
+    let mut shell = shell.expect("`script` is installed");
     let mut keys = shell.stdin.take().expect("piped");
     let first = "source <(rollcall completions bash)\n";
-    write!(keys, "{first}{typed}\nexit\n").expect("it reads");
-    let shown = shell.wait_with_output().expect("it ends");
+    write!(keys, "{first}{typed}\nexit\n").expect("a write");
+    let shown = shell.wait_with_output().expect("it exits");
     String::from_utf8_lossy(&shown.stdout).into_owned()
 }
 

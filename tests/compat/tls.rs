@@ -23,7 +23,7 @@ fn node(cores: usize, certificates: &Certificates) -> Rollcall {
     Rollcall::with(certificates.with_client_tls(options))
 }
 
-fn published_clients_find_each_other_where_nothing_is_said_in_the_clear(cores: usize) {
+fn third_party_clients_discover_each_other_when_tls_is_required(cores: usize) {
     let certificates = Certificates::new();
     let node = node(cores, &certificates);
     let tunnel = Tunnel::to(&node.addresses, &certificates);
@@ -65,17 +65,17 @@ fn published_clients_find_each_other_where_nothing_is_said_in_the_clear(cores: u
     assert!(
         node.metric("rollcall_tls_connections_total{outcome=\"opened\"}") >= clients.len() as u64
     );
-    clients.pop().expect("some").kill();
+    clients.pop().expect("a client").kill();
     clients[0].lists_until_strings("sees", &all[..all.len() - 1]);
 }
-on_one_and_two_cores!(published_clients_find_each_other_where_nothing_is_said_in_the_clear);
+on_one_and_two_cores!(third_party_clients_discover_each_other_when_tls_is_required);
 
-fn who_speaks_in_the_clear_or_shows_nothing_hears_nothing(cores: usize) {
+fn clients_without_tls_or_without_a_certificate_are_refused(cores: usize) {
     let certificates = Certificates::new();
     let node = node(cores, &certificates);
 
-    let mut plain = TcpStream::connect(node.addresses.bolt).expect("it listens");
-    plain.write_all(&[1, 0, 1, 0]).expect("room");
+    let mut plain = TcpStream::connect(node.addresses.bolt).expect("an open port");
+    plain.write_all(&[1, 0, 1, 0]).expect("a write");
     assert!(!matches!(plain.read(&mut [0; 1]), Ok(1..)));
     assert_eq!(
         node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"),
@@ -92,11 +92,11 @@ fn who_speaks_in_the_clear_or_shows_nothing_hears_nothing(cores: usize) {
     let said = String::from_utf8_lossy(&asked.expect("curl runs").stderr).into_owned();
     assert!(said.contains("certificate required"), "{said}");
 }
-on_one_and_two_cores!(who_speaks_in_the_clear_or_shows_nothing_hears_nothing);
+on_one_and_two_cores!(clients_without_tls_or_without_a_certificate_are_refused);
 
 /// The Rust client can verify the node's certificate but cannot present one.
 #[test]
-fn where_clients_need_no_certificate_the_one_for_rust_speaks_tls_too() {
+fn the_nacos_rust_client_uses_tls_if_client_certificates_are_optional() {
     let certificates = Certificates::new();
     let options = Options::cores(1).with_nacos().set("tls.nacos", "require");
     let options = certificates

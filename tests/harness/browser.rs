@@ -21,7 +21,7 @@ impl Browser {
         crate::cpu::claim();
         let mut command = drivers::browser();
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut process = command.spawn().expect("Node was there a moment ago");
+        let mut process = command.spawn().expect("Node.js starts");
         let commands = process.stdin.take();
         let events = BufReader::new(process.stdout.take().expect("it was piped")).lines();
         Self {
@@ -79,11 +79,11 @@ impl Browser {
     /// Sends a command and returns the events up to its completion. The driver enforces the
     /// timeout.
     fn execute(&mut self, command: Json) -> Vec<Json> {
-        let commands = self.commands.as_mut().expect("open until the end");
+        let commands = self.commands.as_mut().expect("stdin is open");
         writeln!(commands, "{command}").expect("the driver reads its commands");
         let mut events = Vec::new();
         loop {
-            let line = self.events.next().expect("the driver lives").expect("text");
+            let line = self.events.next().expect("the driver runs").expect("text");
             let event: Json = serde_json::from_str(&line).expect("JSON");
             match event["event"].as_str() {
                 Some("ready") => {}

@@ -97,9 +97,7 @@ impl SimClient {
         if std::env::var_os("ROLLCALL_TEST_CLIENT_LOG").is_none() {
             command.stderr(Stdio::null());
         }
-        let mut process = command
-            .spawn()
-            .expect("the driver's runtime was there a moment ago");
+        let mut process = command.spawn().expect("the driver starts");
         let commands = process.stdin.take();
         let events =
             spawn_event_reader(BufReader::new(process.stdout.take().expect("it was piped")));
@@ -368,8 +366,8 @@ impl SimClient {
 
     /// Kills the process, so that it cannot unregister.
     pub fn kill(mut self) {
-        self.process.kill().expect("a process of ours");
-        self.process.wait().expect("a process of ours");
+        self.process.kill().expect("a child process");
+        self.process.wait().expect("a child process");
     }
 
     /// Suspends the process. Its connection stays open but silent.
@@ -397,7 +395,7 @@ impl SimClient {
     fn exchange(&mut self, what: &str, rest: &str) -> DriverEvent {
         self.next_id += 1;
         let id = self.next_id;
-        let commands = self.commands.as_mut().expect("open until the end");
+        let commands = self.commands.as_mut().expect("stdin is open");
         writeln!(commands, r#"{{"id":{id},"do":"{what}",{rest}}}"#)
             .expect("the driver reads its commands");
         self.wait_for_event(&format!("the answer to {what}"), |event| {
@@ -435,7 +433,7 @@ impl SimClient {
         is_match: impl Fn(&DriverEvent) -> bool,
     ) -> Result<DriverEvent, RecvTimeoutError> {
         if let Some(index) = self.unread.iter().position(&is_match) {
-            return Ok(self.unread.remove(index).expect("it was just found"));
+            return Ok(self.unread.remove(index).expect("a leader"));
         }
         let deadline = Instant::now() + timeout;
         loop {

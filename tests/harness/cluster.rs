@@ -76,9 +76,9 @@ impl Cluster {
     /// Writes a secret to a private file and returns the path.
     pub fn secret(&self, text: &str) -> PathBuf {
         let file = self.folder.path().join(text);
-        std::fs::write(&file, text).expect("a folder of ours");
+        std::fs::write(&file, text).expect("a writable folder");
         let only_ours = std::fs::Permissions::from_mode(0o600);
-        std::fs::set_permissions(&file, only_ours).expect("a file of ours");
+        std::fs::set_permissions(&file, only_ours).expect("a writable file");
         file
     }
 

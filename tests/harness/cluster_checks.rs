@@ -11,7 +11,7 @@ pub fn services() -> Vec<String> {
 #[track_caller]
 pub fn wait_until_settled(nodes: &[Rollcall]) {
     for node in nodes {
-        eventually("slots are where they shall be", || {
+        eventually("the slot table is stable", || {
             let status = http::get(node.addresses.session, "/api/cluster").json();
             let listed = status["nodes"].as_array().map(Vec::len);
             let rest = ["moving", "incomplete", "notLevel", "short"];
@@ -37,7 +37,7 @@ pub fn assert_all_receive(subscribers: &mut [RawClient], strings: &[&str]) {
     for subscriber in subscribers {
         let seen = subscriber.lists_until(&services(), strings);
         let shortest = seen.iter().map(|list| list.strings().len()).min();
-        assert_eq!(shortest, Some(strings.len()), "a shorter list was shown");
+        assert_eq!(shortest, Some(strings.len()), "a shorter list was pushed");
     }
 }
 

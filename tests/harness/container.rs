@@ -62,7 +62,7 @@ impl Image {
         ));
         let process = self.podman("inspect --format {{.State.Pid}} rollcall");
         let original_namespace =
-            File::open("/proc/thread-self/ns/net").expect("a thread is in a network");
+            File::open("/proc/thread-self/ns/net").expect("a network namespace");
         let network = File::open(format!("/proc/{process}/ns/net"));
         enter_namespace(&network.unwrap_or_else(|_| panic!("{}", self.podman("logs rollcall"))));
         let container = Container {
@@ -70,7 +70,9 @@ impl Image {
             process,
             original_namespace,
         };
-        eventually("it serves", || TcpStream::connect(BOLT_ADDRESS).is_ok());
+        eventually("the node serves", || {
+            TcpStream::connect(BOLT_ADDRESS).is_ok()
+        });
         container
     }
 
@@ -139,7 +141,7 @@ impl Container<'_> {
         let status = status.expect("it runs");
         let mut lines = status.lines().filter_map(|line| line.split_once(":\t"));
         let line = lines.find(|(key, _)| *key == name);
-        line.expect("every process has that").1.to_owned()
+        line.expect("a process status field").1.to_owned()
     }
 
     /// Whether the root file system is mounted read-only.

@@ -36,7 +36,7 @@ pub(crate) fn with<T>(access: impl FnOnce(&mut TestContext) -> T) -> T {
 
 fn current() -> Arc<Mutex<TestContext>> {
     let name = rustix::thread::name().expect("every thread has a kernel name");
-    let mut contexts = CONTEXTS.lock().expect("no holder panics");
+    let mut contexts = CONTEXTS.lock().expect("an unpoisoned lock");
     let known = contexts.iter().rfind(|(known, _)| *known == name);
     if let Some(context) = known.and_then(|(_, context)| context.upgrade()) {
         return context;

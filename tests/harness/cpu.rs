@@ -41,9 +41,9 @@ struct Claim {
 
 impl Claim {
     fn wait() -> Self {
-        let free = FREE.lock().expect("no holder panics");
+        let free = FREE.lock().expect("an unpoisoned lock");
         let free = RELEASED.wait_while(free, |free| free.is_empty());
-        let cpu = free.expect("no holder panics").remove(0);
+        let cpu = free.expect("an unpoisoned lock").remove(0);
         context::with(|test| test.cpu = Some(cpu));
         Self { cpu }
     }
@@ -51,7 +51,7 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        FREE.lock().expect("no holder panics").push(self.cpu);
+        FREE.lock().expect("an unpoisoned lock").push(self.cpu);
         RELEASED.notify_one();
     }
 }

@@ -34,14 +34,14 @@ impl SseStream {
 
     /// Resumes a stream from `version`, at which the providers were `values`.
     pub fn resume(node: SocketAddr, path: &str, version: &str, values: Vec<String>) -> Self {
-        let mut socket = TcpStream::connect(node).expect("it listens");
+        let mut socket = TcpStream::connect(node).expect("an open port");
         socket
             .set_read_timeout(Some(WAIT_TIMEOUT))
             .expect("a socket");
         let head = format!(
             "GET {path} HTTP/1.1\r\nHost: {node}\r\nAccept: text/event-stream\r\nLast-Event-ID: {version}\r\n\r\n"
         );
-        socket.write_all(head.as_bytes()).expect("room");
+        socket.write_all(head.as_bytes()).expect("a write");
         Self {
             socket: BufReader::new(socket),
             values,
@@ -55,7 +55,11 @@ impl SseStream {
         reason = "the result borrows from the stream"
     )]
     pub fn next(&mut self) -> Vec<&str> {
-        let mut lines = self.socket.by_ref().lines().map(|line| line.expect("more"));
+        let mut lines = self
+            .socket
+            .by_ref()
+            .lines()
+            .map(|line| line.expect("a line"));
         let json = lines.find_map(|line| line.strip_prefix("data: ").map(str::to_owned));
         let event: Json = serde_json::from_str(&json.expect("an event")).expect("JSON");
         let named = |what: &str| event[what].as_array().map(|_| values(&event[what]));

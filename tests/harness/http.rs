@@ -114,10 +114,10 @@ pub fn send(server: SocketAddr, method: &str, path: &str, headers: &str, body: &
 /// Connects and sends `bytes`, as far as the server takes them.
 pub fn begin(server: SocketAddr, bytes: &[u8]) -> TcpStream {
     let mut stream =
-        TcpStream::connect_timeout(&server, WAIT_TIMEOUT).expect("the HTTP port takes connections");
+        TcpStream::connect_timeout(&server, WAIT_TIMEOUT).expect("the HTTP port is open");
     stream
         .set_read_timeout(Some(WAIT_TIMEOUT))
-        .expect("a socket of ours");
+        .expect("a socket");
     let _ = stream.write_all(bytes);
     stream
 }
@@ -125,9 +125,9 @@ pub fn begin(server: SocketAddr, bytes: &[u8]) -> TcpStream {
 /// The status of the response that has begun to arrive, if one has. Does not wait or consume input.
 pub fn peek_status(stream: &TcpStream) -> Option<u16> {
     let mut start = [0; 12];
-    stream.set_nonblocking(true).expect("a socket of ours");
+    stream.set_nonblocking(true).expect("a socket");
     let peeked = stream.peek(&mut start);
-    stream.set_nonblocking(false).expect("a socket of ours");
+    stream.set_nonblocking(false).expect("a socket");
     let code = start.get(9..peeked.ok()?)?;
     str::from_utf8(code)
         .ok()?

@@ -49,7 +49,7 @@ pub fn write_journal(
 ) {
     let journal = data_dir.join("journal");
     let shard = journal.join("0/0");
-    fs::create_dir_all(&shard).expect("a folder of ours");
+    fs::create_dir_all(&shard).expect("a writable folder");
     let manifest = Manifest {
         key: 1,
         segments: vec![0],
@@ -105,6 +105,6 @@ pub fn write_journal(
         (journal.join("current"), current.encode()),
         (journal.join("ring"), rule.into_bytes()),
     ] {
-        fs::write(path, bytes).expect("a folder of ours");
+        fs::write(path, bytes).expect("a writable folder");
     }
 }

@@ -94,7 +94,7 @@ impl Network {
         };
         let (test_host, hosts) = (host(254), (1..=hosts).map(host).collect::<Vec<_>>());
         let original_namespace =
-            File::open("/proc/thread-self/ns/net").expect("a thread is in a network");
+            File::open("/proc/thread-self/ns/net").expect("a network namespace");
         let links = Arc::new(Mutex::new(LinkConditions {
             cut: BTreeSet::new(),
             faults: PacketFaults::default(),
@@ -134,7 +134,7 @@ impl Network {
     }
 
     fn links(&self) -> MutexGuard<'_, LinkConditions> {
-        self.links.lock().expect("no carrier panics")
+        self.links.lock().expect("an unpoisoned lock")
     }
 
     /// Drops packets from `from` to `to`. The opposite direction is unaffected.
@@ -192,7 +192,7 @@ impl LinkConditions {
             drawn if drawn < lost_per_mille + duplicated_per_mille => 2,
             _ => 1,
         };
-        let longest = u64::try_from(delay_max.as_micros()).expect("not so long");
+        let longest = u64::try_from(delay_max.as_micros()).expect("a short delay");
         let delay = |_| Duration::from_micros(self.random.below(longest + 1));
         (0..copies).map(delay).collect()
     }
@@ -221,10 +221,10 @@ fn interface(host: &Host) -> SyncDevice {
     let Host { namespace, ip: at } = host;
     ip(&format!("netns add {namespace}"));
     ip(&format!("-n {namespace} link set lo up"));
-    enter_namespace(&File::open(format!("/run/netns/{namespace}")).expect("it was made"));
+    enter_namespace(&File::open(format!("/run/netns/{namespace}")).expect("it exists"));
     let device = DeviceBuilder::new().name("wire").mtu(PACKET_BYTES_MAX);
     let device = device.ipv4(*at, 24, None).enable(true);
-    device.build_sync().expect("root may make interfaces")
+    device.build_sync().expect("root can create interfaces")
 }
 
 /// Reads the packets that a host sends, until its interface is deleted.
@@ -248,7 +248,7 @@ fn read_packets(
         let to = Ipv4Addr::new(a, b, c, d);
         let delays = wires
             .lock()
-            .expect("no carrier panics")
+            .expect("an unpoisoned lock")
             .delivery_delays(from, to);
         for delay in delays {
             let arrival = (Instant::now() + delay, number, to, packet.to_vec());
@@ -286,7 +286,7 @@ fn deliver(ends: &BTreeMap<Ipv4Addr, Arc<SyncDevice>>, in_flight: &Receiver<InFl
 /// Moves the calling thread into a network namespace.
 pub(crate) fn enter_namespace(network: &File) {
     move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))
-        .expect("root may go where it likes");
+        .expect("root can enter namespaces");
 }
 
 fn ip(args: &str) {

@@ -361,8 +361,8 @@ impl Rollcall {
     /// Kills the process without waiting for the journal: for a node that is frozen or under load, for nodes that fail together, and for
     /// tests of what survives a crash at any moment.
     pub fn kill_now(&mut self) {
-        self.process.kill().expect("a process of ours");
-        self.process.wait().expect("a process of ours");
+        self.process.kill().expect("a child process");
+        self.process.wait().expect("a child process");
     }
 
     /// Restarts the stopped node with the same ports and data directory.
@@ -498,8 +498,8 @@ impl Rollcall {
 
     /// The CPU time used so far, in ticks of 10 ms.
     pub fn cpu_ticks(&self) -> u64 {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid()))
-            .expect("a process of ours");
+        let stat =
+            std::fs::read_to_string(format!("/proc/{}/stat", self.pid())).expect("a child process");
         let (_, fields) = stat.rsplit_once(") ").expect("a name in brackets");
         let ticks = |text: &str| text.parse::<u64>().expect("a number");
         let fields: Vec<_> = fields.split(' ').skip(11).take(2).map(ticks).collect();
@@ -509,7 +509,7 @@ impl Rollcall {
     /// Resident memory in KiB.
     pub fn resident_kib(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid()))
-            .expect("a process of ours");
+            .expect("a child process");
         let line = status
             .lines()
             .find_map(|line| line.strip_prefix("VmRSS:"))
@@ -537,7 +537,7 @@ impl Drop for Rollcall {
 pub fn wait(process: &mut Child, within: Duration) -> ExitStatus {
     let deadline = Instant::now() + within;
     loop {
-        if let Some(status) = process.try_wait().expect("a process of ours") {
+        if let Some(status) = process.try_wait().expect("a child process") {
             return status;
         }
         assert!(
@@ -555,7 +555,7 @@ pub fn signal(pid: u32, name: &str) {
     let status = Command::new("sh")
         .args(["-c", &format!("kill -{name} {pid}")])
         .status()
-        .expect("every host has a shell");
+        .expect("a shell is installed");
     assert!(status.success(), "kill -{name} {pid}: {status}");
 }
 
@@ -563,8 +563,8 @@ pub fn signal(pid: u32, name: &str) {
 /// running until one is scheduled to handle the signal.
 pub fn freeze(pid: u32) {
     signal(pid, "STOP");
-    eventually("all its threads stand still", || {
-        let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("it is there");
+    eventually("all threads are stopped", || {
+        let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("a live process");
         threads.flatten().all(|thread| {
             let status = std::fs::read_to_string(thread.path().join("status"));
             status.is_ok_and(|status| status.contains("(stopped)"))

@@ -53,7 +53,7 @@ pub struct RawClient {
 impl RawClient {
     /// Connects from an ephemeral port.
     pub fn connect(session: SocketAddr) -> Self {
-        Self::try_connect(session).expect("the session takes connections")
+        Self::try_connect(session).expect("the Bolt port is open")
     }
 
     /// Connects from this local address, such as another one in 127.0.0.0/8.
@@ -62,7 +62,7 @@ impl RawClient {
         let socket = socket.expect("a socket");
         let bound = socket.bind(&SocketAddr::new(ip, 0).into());
         let connected = bound.and_then(|()| socket.connect(&session.into()));
-        connected.expect("the session takes connections");
+        connected.expect("the Bolt port is open");
         Self::from_stream(socket.into()).expect("a connected socket")
     }
 
@@ -91,13 +91,11 @@ impl RawClient {
     pub fn connect_slowly(session: SocketAddr, bytes_per_second: u32) -> Self {
         let socket = Socket::new(Domain::for_address(session), Type::STREAM, None);
         let socket = socket.expect("a descriptor is left");
-        socket
-            .set_recv_buffer_size(64 << 10)
-            .expect("a socket of ours");
+        socket.set_recv_buffer_size(64 << 10).expect("a socket");
         socket
             .connect(&session.into())
-            .expect("the session takes connections");
-        let client = Self::from_stream(socket.into()).expect("a socket of ours");
+            .expect("the Bolt port is open");
+        let client = Self::from_stream(socket.into()).expect("a socket");
         let read_pause = Duration::from_secs(1) * CHUNK_BYTES / bytes_per_second;
         Self {
             read_pause,
@@ -324,7 +322,7 @@ impl RawClient {
         is_match: impl Fn(&Frame) -> bool,
     ) -> Frame {
         if let Some(index) = self.received.iter().position(&is_match) {
-            return self.received.remove(index).expect("it was just found");
+            return self.received.remove(index).expect("a leader");
         }
         let deadline = Instant::now() + within;
         loop {
@@ -358,9 +356,7 @@ impl RawClient {
                 timeout_report(&format!("{wanted} arrives")),
                 self.received
             );
-            self.stream
-                .set_read_timeout(Some(left))
-                .expect("a socket of ours");
+            self.stream.set_read_timeout(Some(left)).expect("a socket");
             let mut chunk = [0; CHUNK_BYTES as usize];
             match self.stream.read(&mut chunk) {
                 Ok(0) => self.is_closed = true,

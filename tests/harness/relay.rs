@@ -176,7 +176,7 @@ impl Relay {
     }
 
     fn state(&self) -> MutexGuard<'_, RelayState> {
-        self.state.lock().expect("no holder panics")
+        self.state.lock().expect("an unpoisoned lock")
     }
 
     fn accept(

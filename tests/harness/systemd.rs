@@ -69,7 +69,7 @@ impl SystemdHost {
         let container = command.stderr(Stdio::null()).spawn();
         let container = container.map_err(|error| format!("{TOOL}: {error}"))?;
         let original_namespace =
-            File::open("/proc/thread-self/ns/net").expect("a thread is in a network");
+            File::open("/proc/thread-self/ns/net").expect("a network namespace");
         let mut host = Self {
             container,
             init: 0,
@@ -107,8 +107,8 @@ impl SystemdHost {
         );
         // The network is provided from outside, so networkd would wait for it in vain.
         let online = self.path(&format!("{units}/systemd-networkd-wait-online.service"));
-        symlink("/dev/null", online).expect("a host of ours");
-        self.systemctl("daemon-reload").expect("it is up");
+        symlink("/dev/null", online).expect("container setup");
+        self.systemctl("daemon-reload").expect("systemd reloads");
     }
 
     /// Installs a Debian package, or upgrades to it. Needs [`Self::boot_on_overlay`].
@@ -132,13 +132,13 @@ impl SystemdHost {
     /// Writes a file in the container that only root can read.
     pub fn write(&self, path: &str, text: &str) {
         let path = self.path(path);
-        let folder = path.parent().expect("a file lies in a folder");
-        fs::create_dir_all(folder).expect("a host of ours");
+        let folder = path.parent().expect("a parent folder");
+        fs::create_dir_all(folder).expect("container setup");
         let _ = fs::remove_file(&path);
         let mut options = OpenOptions::new();
         let file = options.write(true).create_new(true).mode(0o600).open(path);
         let written = file.and_then(|mut file| file.write_all(text.as_bytes()));
-        written.expect("a host of ours");
+        written.expect("container setup");
     }
 
     /// The host's path to a file in the container.
@@ -181,7 +181,7 @@ impl SystemdHost {
     }
 
     fn enter(&self, network: impl AsRef<Path>) {
-        let network = File::open(network).expect("a process is in a network");
+        let network = File::open(network).expect("a network namespace");
         enter_namespace(&network);
     }
 }

@@ -160,13 +160,13 @@ impl Tunnel {
             services.concat(),
         );
         let file = certificates.file("stunnel.conf");
-        fs::write(&file, settings).expect("a file of ours");
+        fs::write(&file, settings).expect("a writable file");
         let mut process = Command::new("stunnel")
             .arg(file)
             .stdin(Stdio::null())
             .stderr(Stdio::piped())
             .spawn()
-            .expect("it was there a moment ago");
+            .expect("stunnel starts");
         let mut log_lines = BufReader::new(process.stderr.take().expect("it was piped")).lines();
         let is_ready =
             log_lines.any(|line| line.is_ok_and(|line| line.contains("Configuration successful")));

@@ -115,10 +115,10 @@ impl Workload {
     pub fn finish(self) -> (Vec<SimClient>, Vec<usize>) {
         drop(self.stop_senders);
         let publishers = self.publishers.into_iter();
-        let publishers = publishers.map(|it| it.join().expect("it publishes to the end"));
+        let publishers = publishers.map(|it| it.join().expect("the publisher finishes"));
         let publishers = publishers.collect();
         let checkers = self.checkers.into_iter();
-        let lists = checkers.map(|it| it.join().expect("it is shown the last of all"));
+        let lists = checkers.map(|it| it.join().expect("the final lists arrive"));
         let lists = lists.collect();
         if let Ok(violation) = self.violations.recv_timeout(Duration::ZERO) {
             panic!("{violation}");

@@ -31,9 +31,9 @@ fn a_port_that_requires_tls_closes_a_plaintext_connection() {
     let certificates = Certificates::new();
     let node =
         Rollcall::with(certificates.with_client_tls(Options::cores(1).set("tls.bolt", "require")));
-    let mut plain = TcpStream::connect(node.addresses.bolt).expect("it listens");
+    let mut plain = TcpStream::connect(node.addresses.bolt).expect("an open port");
 
-    plain.write_all(&[1, 0, 1, 0]).expect("room");
+    plain.write_all(&[1, 0, 1, 0]).expect("a write");
 
     assert!(!matches!(plain.read(&mut [0; 1]), Ok(1..)));
     let refused = r#"rollcall_connections_refused_total{reason="without_tls"}"#;
@@ -41,7 +41,7 @@ fn a_port_that_requires_tls_closes_a_plaintext_connection() {
 }
 
 #[test]
-fn where_keys_are_demanded_nobody_gets_in_before_there_is_one() {
+fn a_node_that_requires_keys_refuses_clients_before_the_first_key_exists() {
     let node = Rollcall::with(Options::cores(1).with_nacos().set("access.open", ""));
     let register = |shown: &str| {
         let path = "/nacos/v1/ns/instance?serviceName=orders&ip=10.0.0.1&port=80";
@@ -52,6 +52,6 @@ fn where_keys_are_demanded_nobody_gets_in_before_there_is_one() {
     let secret = add_key(&node, "orders", &["--publish", "orders"]);
 
     let shown = format!("&username=orders&password={secret}");
-    eventually("the key counts", || register(&shown) == 200);
+    eventually("the key is accepted", || register(&shown) == 200);
     assert_eq!(register(""), 403);
 }

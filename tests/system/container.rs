@@ -10,7 +10,7 @@ const fn at(port: u16) -> SocketAddr {
 }
 
 #[test]
-fn a_container_serves_with_few_rights_ends_in_order_and_keeps_its_lists_on_the_volume() {
+fn a_container_serves_with_few_privileges_stops_gracefully_and_keeps_its_lists() {
     serves_and_keeps_its_lists(Image::run, "io_uring");
 }
 

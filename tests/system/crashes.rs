@@ -61,9 +61,9 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
     );
     assert!(
         lists.iter().all(|lists| *lists > 4 * SERVICES),
-        "too little happened: {lists:?}"
+        "too few lists checked: {lists:?}"
     );
-    assert_everybody_is_there(node);
+    assert_has_all_publishers(node);
 }
 
 fn wait_for_all_clients(node: &Rollcall) {
@@ -73,7 +73,7 @@ fn wait_for_all_clients(node: &Rollcall) {
     });
 }
 
-fn assert_everybody_is_there(node: &Rollcall) {
+fn assert_has_all_publishers(node: &Rollcall) {
     let everybody = SERVICES * PUBLISHERS;
     let counts = node.counts();
     let expected = format!("Publisher count: {everybody}");

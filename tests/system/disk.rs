@@ -42,7 +42,7 @@ impl SimDisk {
 
     /// Fills all remaining space.
     pub(crate) fn fill(&self) {
-        let mut ballast = File::create(self.ballast()).expect("a folder of ours");
+        let mut ballast = File::create(self.ballast()).expect("a writable folder");
         let mut bytes = vec![0; 64 << 10];
         while !bytes.is_empty() {
             if ballast.write_all(&bytes).is_err() {
@@ -52,7 +52,7 @@ impl SimDisk {
     }
 
     pub(crate) fn make_room(&self) {
-        fs::remove_file(self.ballast()).expect("it was filled");
+        fs::remove_file(self.ballast()).expect("the ballast file");
     }
 
     fn ballast(&self) -> PathBuf {
@@ -90,7 +90,7 @@ impl ThinDisk {
         let mut make = Command::new("mkfs.ext4");
         make.args(["-q", "-O", "^has_journal", "-E", "nodiscard"]);
         run(make.arg(disk.image()));
-        fs::create_dir(disk.place()).expect("a folder of ours");
+        fs::create_dir(disk.place()).expect("a writable folder");
         disk.mount_image();
         disk
     }
@@ -144,7 +144,7 @@ impl Drop for Frozen {
 }
 
 fn run(command: &mut Command) {
-    let status = command.status().expect("every host has it");
+    let status = command.status().expect("the tool is installed");
     assert!(status.success(), "{command:?}: {status}");
 }
 
@@ -191,13 +191,13 @@ fn is_degraded(node: &Rollcall) -> bool {
     node.metric("rollcall_journal_degraded") > 0
 }
 
-fn says_no_room(node: &Rollcall) -> bool {
+fn reports_full_disk(node: &Rollcall) -> bool {
     let is_told = |said: &String| said.contains("degraded") && said.contains("No space left");
     health(node).iter().all(is_told)
 }
 
-fn assert_says_no_room(node: &Rollcall) {
-    eventually("the node says that there is no room", || says_no_room(node));
+fn assert_reports_full_disk(node: &Rollcall) {
+    eventually("the node reports the full disk", || reports_full_disk(node));
     assert!(is_degraded(node));
 }
 
@@ -213,11 +213,11 @@ fn heals(node: &Rollcall) {
 fn survives_a_crash(node: &mut Rollcall, round: i64, shown: &[List]) {
     node.kill_now();
     node.restart();
-    shows_again(node, round, shown);
+    assert_restored(node, round, shown);
 }
 
 /// Asserts that all publishers are listed with their last pushed values before any has reconnected.
-fn shows_again(node: &Rollcall, round: i64, shown: &[List]) {
+fn assert_restored(node: &Rollcall, round: i64, shown: &[List]) {
     let again = observer(node).lists_until(&services(), &[&value(round)]);
     assert_eq!(again.len(), SERVICES, "{again:#?}");
     for list in again {
@@ -243,7 +243,7 @@ fn a_disk_is_reported_as_slow_only_if_it_stays_slow() {
     };
 
     drop(push_while_frozen(1));
-    assert!(!is_degraded(&node), "one write was late");
+    assert!(!is_degraded(&node), "one slow write is tolerated");
 
     let frozen = push_while_frozen(2);
     eventually("the disk is reported", || is_degraded(&node));
@@ -260,7 +260,7 @@ fn a_full_disk_stops_no_push_and_heals_once_there_is_room(cores: usize) {
 
     disk.fill();
     (2..=4).for_each(|round| drop(pass(round, &mut publisher, &mut observer)));
-    assert_says_no_room(&node);
+    assert_reports_full_disk(&node);
     pass(5, &mut publisher, &mut observer);
 
     disk.make_room();
@@ -272,7 +272,7 @@ fn a_full_disk_stops_no_push_and_heals_once_there_is_room(cores: usize) {
 }
 on_one_and_two_cores!(a_full_disk_stops_no_push_and_heals_once_there_is_room);
 
-fn what_came_while_the_disk_was_full_is_on_it_when_it_has_healed(cores: usize) {
+fn changes_made_on_a_full_disk_are_written_once_there_is_room(cores: usize) {
     let disk = SimDisk::mount();
     let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
     let (mut publisher, mut observer) = (node.client(), observer(&node));
@@ -282,13 +282,13 @@ fn what_came_while_the_disk_was_full_is_on_it_when_it_has_healed(cores: usize) {
     let shown = (2..=4)
         .map(|round| pass(round, &mut publisher, &mut observer))
         .last();
-    assert_says_no_room(&node);
+    assert_reports_full_disk(&node);
     disk.make_room();
     heals(&node);
 
     survives_a_crash(&mut node, 4, &shown.expect("three rounds"));
 }
-on_one_and_two_cores!(what_came_while_the_disk_was_full_is_on_it_when_it_has_healed);
+on_one_and_two_cores!(changes_made_on_a_full_disk_are_written_once_there_is_room);
 
 fn a_disk_that_fails_to_sync_stops_no_push_and_heals_once_it_can(cores: usize) {
     let disk = ThinDisk::mount();
@@ -299,14 +299,11 @@ fn a_disk_that_fails_to_sync_stops_no_push_and_heals_once_it_can(cores: usize) {
     disk.behind.fill();
     let mut rounds = 2..;
     let mut pass = || {
-        let round = rounds.next().expect("without end");
-        assert!(
-            round < 10_000,
-            "this would take more than is behind the disk"
-        );
+        let round = rounds.next().expect("an endless range");
+        assert!(round < 10_000, "the backing disk never filled up");
         (round, pass(round, &mut publisher, &mut observer))
     };
-    while !says_no_room(&node) {
+    while !reports_full_disk(&node) {
         pass();
     }
     pass();
@@ -317,11 +314,11 @@ fn a_disk_that_fails_to_sync_stops_no_push_and_heals_once_it_can(cores: usize) {
     node.kill();
     disk.remount();
     node.restart();
-    shows_again(&node, round, &shown);
+    assert_restored(&node, round, &shown);
 }
 on_one_and_two_cores!(a_disk_that_fails_to_sync_stops_no_push_and_heals_once_it_can);
 
-fn a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated(cores: usize) {
+fn no_stale_list_is_pushed_after_a_kill_on_a_full_disk(cores: usize) {
     let disk = SimDisk::mount();
     let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
     let (mut publisher, mut before) = (node.client(), observer(&node));
@@ -330,7 +327,7 @@ fn a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated(cores: usize) {
     let shown = (2..=4)
         .map(|round| pass(round, &mut publisher, &mut before))
         .last();
-    assert_says_no_room(&node);
+    assert_reports_full_disk(&node);
     let marks = || {
         (0..cores)
             .filter(|core| {
@@ -340,7 +337,7 @@ fn a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated(cores: usize) {
             })
             .count()
     };
-    eventually("each shard is marked", || marks() == cores);
+    eventually("each shard has a gap marker", || marks() == cores);
 
     node.kill_now();
     drop(publisher);
@@ -352,7 +349,7 @@ fn a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated(cores: usize) {
     let mut publisher = node.client();
     publisher.publish_all(&services(), "a", 4, &value(4));
     let again = after.lists_until(&services(), &[&value(4)]);
-    assert_eq!(again.len(), SERVICES, "none was shown the lists of before");
+    assert_eq!(again.len(), SERVICES, "a stale list was pushed");
     for list in again {
         let shown = shown
             .iter()
@@ -363,9 +360,9 @@ fn a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated(cores: usize) {
             "{shown:?} before {list:?}"
         );
     }
-    eventually("nothing is missing any more", || marks() == 0);
+    eventually("the gap markers are removed", || marks() == 0);
 }
-on_one_and_two_cores!(a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated);
+on_one_and_two_cores!(no_stale_list_is_pushed_after_a_kill_on_a_full_disk);
 
 fn a_disk_that_the_journal_fills_by_itself_heals(cores: usize) {
     let disk = SimDisk::mount();
@@ -374,8 +371,8 @@ fn a_disk_that_the_journal_fills_by_itself_heals(cores: usize) {
     // The log's size limit is far larger than this disk.
     let mut rounds = 1..;
     let mut pass = || {
-        let round = rounds.next().expect("without end");
-        assert!(round < 2_000, "this would take more than the disk has");
+        let round = rounds.next().expect("an endless range");
+        assert!(round < 2_000, "the disk never filled up");
         (round, pass(round, &mut publisher, &mut observer))
     };
     while node
@@ -392,7 +389,7 @@ fn a_disk_that_the_journal_fills_by_itself_heals(cores: usize) {
 }
 on_one_and_two_cores!(a_disk_that_the_journal_fills_by_itself_heals);
 
-fn a_start_on_a_full_disk_serves_what_is_there(cores: usize) {
+fn a_start_on_a_full_disk_serves_the_stored_lists(cores: usize) {
     let disk = SimDisk::mount();
     let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
     let (mut publisher, mut before) = (node.client(), observer(&node));
@@ -401,7 +398,7 @@ fn a_start_on_a_full_disk_serves_what_is_there(cores: usize) {
     disk.fill();
     node.restart();
 
-    assert_says_no_room(&node);
+    assert_reports_full_disk(&node);
     let mut after = observer(&node);
     assert_eq!(after.lists_until(&services(), &[&value(1)]).len(), SERVICES);
     let mut publisher = node.client();
@@ -410,4 +407,4 @@ fn a_start_on_a_full_disk_serves_what_is_there(cores: usize) {
     heals(&node);
     survives_a_crash(&mut node, 2, &shown);
 }
-on_one_and_two_cores!(a_start_on_a_full_disk_serves_what_is_there);
+on_one_and_two_cores!(a_start_on_a_full_disk_serves_the_stored_lists);

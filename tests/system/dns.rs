@@ -18,7 +18,7 @@ fn publish(client: &mut RawClient, registration: &Registration, string: &str) {
 }
 
 #[test]
-fn every_program_of_a_host_finds_services_by_the_lines_of_the_readme() {
+fn services_resolve_through_systemd_resolved_as_documented() {
     let packages = fetched("systemd-resolved");
     let host = SystemdHost::boot_on_overlay();
     let page = include_str!("../../docs/getting-started/dns.md");
@@ -27,22 +27,22 @@ fn every_program_of_a_host_finds_services_by_the_lines_of_the_readme() {
         .expect("the page has the configuration");
     let lines = lines.lines().take_while(|line| line.trim() != "```");
     let settings = host.path("/etc/systemd/resolved.conf.d/rollcall.conf");
-    fs::create_dir_all(settings.parent().expect("a folder")).expect("a host of ours");
-    fs::write(settings, lines.collect::<Vec<_>>().join("\n")).expect("a host of ours");
+    fs::create_dir_all(settings.parent().expect("a folder")).expect("container setup");
+    fs::write(settings, lines.collect::<Vec<_>>().join("\n")).expect("container setup");
     for package in packages {
         let name = package.file_name().expect("a file").to_string_lossy();
         let there = format!("/tmp/{name}");
-        fs::copy(&package, host.path(&there)).expect("a host of ours");
+        fs::copy(&package, host.path(&there)).expect("container setup");
         host.run("dpkg", &["--install", &there])
-            .expect("nothing is missing");
+            .expect("the package installs");
     }
     // The resolver sends no queries while the host has no network.
     for words in ["add one type veth peer two", "set one up", "set two up"] {
         let words: Vec<_> = ["link"].into_iter().chain(words.split(' ')).collect();
-        host.run("ip", &words).expect("a host of ours");
+        host.run("ip", &words).expect("container setup");
     }
     host.run("ip", &["address", "add", "10.99.0.1/24", "dev", "one"])
-        .expect("a host of ours");
+        .expect("container setup");
     let node = ["--unit=rollcall", "--property=Type=notify", "/opt/rollcall"];
     host.run("systemd-run", &node).expect("it serves");
     let mut client = RawClient::connect(SocketAddr::from(([127, 0, 0, 1], 9600)));
@@ -53,7 +53,7 @@ fn every_program_of_a_host_finds_services_by_the_lines_of_the_readme() {
     );
 
     // Resolve through the C library, as ordinary programs do.
-    eventually("it is found", || {
+    eventually("the name resolves", || {
         let found = host.run("getent", &["ahostsv4", "com.example.Echo.rollcall"]);
         found.is_ok_and(|found| found.starts_with("10.0.0.1 "))
     });

@@ -169,7 +169,9 @@ fn the_saved_admin_settings_catch_up_without_another_change() {
     });
     disk.make_room();
 
-    eventually("they are saved", || has_logged("saved the admin settings"));
+    eventually("the settings are saved", || {
+        has_logged("saved the admin settings")
+    });
     guest.kill_now();
     let alone = Rollcall::on(Options::cores(1), &disk.data_dir());
     assert!(writer.has_last_confirmed(&alone));

@@ -13,7 +13,7 @@ systemctl enable --now rollcall@meta
 "#;
 
 #[test]
-fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_purged() {
+fn a_package_serves_once_installed_and_keeps_its_data_until_purged() {
     // Build first: booting the host moves this thread into a network without outside access.
     let made = package::debian();
     let host = SystemdHost::boot_on_overlay();
@@ -22,7 +22,7 @@ fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_pur
     host.install_package(&made);
 
     let packed = host.run("dpkg", &["--contents", "/tmp/package.deb"]);
-    let packed = packed.expect("it is there");
+    let packed = packed.expect("dpkg succeeds");
     for told in ["changelog.gz", "rollcall.cdx.json"] {
         let path = format!("/usr/share/doc/rollcall/{told}\n");
         assert!(packed.contains(&path), "{told} is missing in\n{packed}");
@@ -40,7 +40,7 @@ fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_pur
 
     assert_eq!(host.property_of(INSTANCE, "StatusText"), "serving");
     assert_ne!(host.property_of(INSTANCE, "MainPID"), before);
-    eventually("it serves again", || {
+    eventually("the node serves again", || {
         host.property("StatusText") == "serving"
     });
     let mut subscriber = RawClient::connect(clients);
@@ -49,15 +49,15 @@ fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_pur
 
     let is_there = |path| host.path(path).exists();
     host.run("dpkg", &["--remove", "rollcall"])
-        .expect("it is there");
+        .expect("dpkg succeeds");
     assert!(!is_there("/usr/bin/rollcall"));
     assert_eq!(host.property_of(INSTANCE, "ActiveState"), "inactive");
     assert!(is_there("/var/lib/private/rollcall-nodes/meta/raft.redb"));
     host.shell("rm /etc/rollcall/{secret,meta.toml}")
-        .expect("they were kept");
+        .expect("the files were kept");
     assert!(is_there("/var/lib/private/rollcall") && is_there("/etc/rollcall/rollcall.toml"));
     host.run("dpkg", &["--purge", "rollcall"])
-        .expect("some of it is there");
+        .expect("the purge succeeds");
     assert!(!is_there("/var/lib/private/rollcall") && !is_there("/etc/rollcall"));
     assert!(!is_there("/var/lib/private/rollcall-nodes"));
     let enabled = "/etc/systemd/system/multi-user.target.wants/rollcall@meta.service";

@@ -223,7 +223,7 @@ fn providers_of_echo() -> String {
 }
 
 #[test]
-fn the_first_five_minutes_go_as_they_are_written() {
+fn the_readme_works_as_written() {
     let mut reader = Reader::with_node();
     let steps = Step::all_of(README).into_iter();
     // The `cargo` commands are the node above, the demo below, and the test suite itself.

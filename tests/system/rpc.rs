@@ -34,7 +34,7 @@ fn is_served(consumer: &mut SimClient) {
 }
 
 #[test]
-fn calls_never_want_for_an_address_while_nodes_are_killed_frozen_and_unplugged() {
+fn calls_always_find_a_provider_while_nodes_are_killed_frozen_and_unplugged() {
     // Build the driver first, because the virtual network has no outside access.
     ClientKind::Rpc.command();
     let network = Network::of(3);
@@ -53,7 +53,7 @@ fn calls_never_want_for_an_address_while_nodes_are_killed_frozen_and_unplugged()
         wait_until_settled(&nodes);
     }
     let clients = |node: &usize| nodes[*node].addresses.connections("").len();
-    let busiest = (0..3).max_by_key(clients).expect("there are three");
+    let busiest = (0..3).max_by_key(clients).expect("a node");
     freeze(nodes[busiest].pid());
     is_served(&mut consumer);
     signal(nodes[busiest].pid(), "CONT");

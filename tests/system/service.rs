@@ -12,7 +12,7 @@ const CLIENTS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCAL
 const META: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9615);
 
 #[test]
-fn the_unit_serves_when_it_is_started_comes_back_and_ends_in_order() {
+fn the_unit_serves_once_started_restarts_after_a_kill_and_stops_gracefully() {
     let host = SystemdHost::boot();
 
     host.systemctl("start rollcall").expect("it starts");
@@ -22,7 +22,7 @@ fn the_unit_serves_when_it_is_started_comes_back_and_ends_in_order() {
     let service = Registration::new("service", "publisher");
     publisher.register_ok(&service.publish(Some(&["here".into()])));
     assert_eq!(host.property("StatusText"), "serving");
-    host.systemctl("reload rollcall").expect("it goes on");
+    host.systemctl("reload rollcall").expect("the unit reloads");
     publisher.heartbeat();
     eventually("the journal is written", || {
         let metrics = http::get(META, "/metrics").body;
@@ -30,9 +30,9 @@ fn the_unit_serves_when_it_is_started_comes_back_and_ends_in_order() {
     });
 
     host.systemctl("kill --kill-who=main --signal=KILL rollcall")
-        .expect("it is there");
+        .expect("a running unit");
 
-    eventually("it is started again", || {
+    eventually("the unit restarts", || {
         (host.property("NRestarts"), host.property("ActiveState"))
             == ("1".to_owned(), "active".to_owned())
     });
@@ -41,15 +41,15 @@ fn the_unit_serves_when_it_is_started_comes_back_and_ends_in_order() {
     subscriber.list_of(&["here"]);
     subscriber.close();
 
-    host.systemctl("stop rollcall").expect("it ends");
+    host.systemctl("stop rollcall").expect("the unit stops");
     let ended = ["ActiveState", "Result", "ExecMainStatus"].map(|name| host.property(name));
     assert_eq!(ended, ["inactive", "success", "0"]);
 
     host.write("/etc/rollcall/environment", "ROLLCALL__NODE__CORES=none\n");
     host.systemctl("start rollcall")
-        .expect_err("it cannot start like that");
+        .expect_err("an invalid setting");
     let ended = ["ActiveState", "NRestarts", "ExecMainStatus"].map(|name| host.property(name));
-    assert_eq!(ended, ["failed", "0", "64"], "another start mends nothing");
+    assert_eq!(ended, ["failed", "0", "64"], "a usage error is not retried");
 
     host.write(
         "/etc/rollcall/environment",
@@ -61,18 +61,18 @@ fn the_unit_serves_when_it_is_started_comes_back_and_ends_in_order() {
 }
 
 #[test]
-fn a_unit_is_handed_what_only_root_can_read() {
+fn the_unit_loads_root_only_tls_files_as_credentials() {
     let certificates = Certificates::new();
     let host = SystemdHost::boot();
     let mut unit = "[Service]\n".to_owned();
     for (file, key) in [("node.pem", "CERTIFICATE"), ("node.key", "KEY")] {
-        let text = std::fs::read_to_string(certificates.file(file)).expect("it was made");
+        let text = std::fs::read_to_string(certificates.file(file)).expect("it exists");
         host.write(&format!("/etc/rollcall/{file}"), &text);
         unit += &format!("LoadCredential={file}:/etc/rollcall/{file}\n");
         unit += &format!("Environment=ROLLCALL__TLS__{key}=%d/{file}\n");
     }
     host.write("/etc/systemd/system/rollcall.service.d/tls.conf", &unit);
-    host.systemctl("daemon-reload").expect("it is up");
+    host.systemctl("daemon-reload").expect("systemd reloads");
 
     host.systemctl("start rollcall").expect("it starts");
 

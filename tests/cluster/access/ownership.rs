@@ -40,7 +40,7 @@ fn a_bolt_client_cannot_name_the_publisher_of_another_key() {
 
         assert_eq!(stored_id(&node), stored);
         client.register_ok(&own.version(2).publish(None));
-        eventually("its owner has removed it", || {
+        eventually("the publisher is removed", || {
             listed(&node, &owner, "shop").is_empty()
         });
     }
@@ -59,7 +59,7 @@ fn a_connection_that_changes_its_key_has_each_registration_once() {
     grpc.token = other.log_in(&node);
     assert_eq!(grpc.register("shop", &instance)["resultCode"], 200);
 
-    eventually("each is listed once", || {
+    eventually("each address is listed once", || {
         listed(&node, &one, "shop") == ["10.0.0.1:1", "10.0.0.1:2"]
     });
 }
@@ -77,7 +77,7 @@ fn the_same_address_under_two_keys_is_two_registrations() {
         for key in [&one, &other] {
             assert_eq!(send(&node, key, method, &path).status, 200, "{path}");
         }
-        eventually("both are listed", || {
+        eventually("both instances are listed", || {
             listed(&node, &one, service).len() == 2
         });
 
@@ -85,6 +85,8 @@ fn the_same_address_under_two_keys_is_two_registrations() {
             send(&node, &other, "DELETE", &path);
         }
 
-        eventually("one is left", || listed(&node, &one, service).len() == 1);
+        eventually("one registration is left", || {
+            listed(&node, &one, service).len() == 1
+        });
     }
 }

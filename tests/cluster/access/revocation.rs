@@ -15,7 +15,7 @@ use super::{ALL, grpc_client, listed, publish, send};
 
 /// Starts an event stream and reads its first list.
 fn stream(node: &Rollcall, key: &Key, service: &str) -> TcpStream {
-    let mut socket = TcpStream::connect(node.nacos()).expect("it listens");
+    let mut socket = TcpStream::connect(node.nacos()).expect("an open port");
     socket
         .set_read_timeout(Some(WAIT_TIMEOUT))
         .expect("a socket");
@@ -23,7 +23,7 @@ fn stream(node: &Rollcall, key: &Key, service: &str) -> TcpStream {
         "GET /v1/services/{service} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nAccept: text/event-stream\r\n{}\r\n",
         key.bearer()
     );
-    socket.write_all(head.as_bytes()).expect("room");
+    socket.write_all(head.as_bytes()).expect("a write");
     let mut received = Vec::new();
     while !received.ends_with(b"data: ") {
         let mut byte = [0];
@@ -61,13 +61,13 @@ fn removing_a_key_ends_its_registrations_and_subscriptions_on_every_protocol() {
             .subscribe("global"),
     );
     let mut events = stream(&node, &goes, "shop");
-    eventually("all are listed", || {
+    eventually("all instances are listed", || {
         listed(&node, &stays, "shop").len() == 6
     });
 
     run_access_ok(&node, &["remove-key", "goes"]);
 
-    eventually("only the other key's is listed", || {
+    eventually("only the other key's instance is listed", || {
         listed(&node, &stays, "shop") == ["10.0.0.1:1"]
     });
     subscriber.until_closed(CLOSE_TIMEOUT);
@@ -89,7 +89,7 @@ fn narrowing_a_key_leaves_its_other_registrations_alone_and_widening_it_causes_a
         let path = format!("/v1/services/{service}/10.0.0.1:3?ttl=3600");
         assert_eq!(send(&node, &key, "PUT", &path).status, 200);
     }
-    eventually("all are listed", || {
+    eventually("all instances are listed", || {
         listed(&node, &reader, "kept").len() == 3
     });
     let version = || send(&node, &reader, "GET", "/v1/services/kept").json()["version"].take();
@@ -129,14 +129,14 @@ fn a_udp_poller_is_subscribed_again_when_its_permission_returns() {
         node.metric("rollcall_subscribers") == count
     };
     poll("lost");
-    eventually("both are subscribed", || has_subscribers(2));
+    eventually("both subscriptions exist", || has_subscribers(2));
 
     Key::add(&node, "orders", &["--subscribe", "kept"]);
-    eventually("one is left", || has_subscribers(1));
+    eventually("one registration is left", || has_subscribers(1));
     Key::add(&node, "orders", ALL);
 
     poll("lost");
-    eventually("both are subscribed again", || has_subscribers(2));
+    eventually("both subscriptions exist again", || has_subscribers(2));
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn publishers_restored_from_the_journal_end_with_their_key() {
     let [mut one, mut other] = [node.client(), node.client()];
     publish(&mut one, &stays, "shop", "10.0.0.1:1");
     publish(&mut other, &goes, "shop", "10.0.0.1:2");
-    eventually("both are listed", || {
+    eventually("both instances are listed", || {
         listed(&node, &stays, "shop").len() == 2
     });
     node.stop();
@@ -180,7 +180,7 @@ fn publishers_restored_from_the_journal_end_with_their_key() {
 
     run_access_ok(&node, &["remove-key", "goes"]);
 
-    eventually("one is left", || {
+    eventually("one registration is left", || {
         listed(&node, &stays, "shop") == ["10.0.0.1:1"]
     });
 }

@@ -133,7 +133,7 @@ fn a_change_on_any_node_reaches_the_listeners_of_every_node() {
 
         // A loaded machine can cause an election.
         let form = format!("dataId={data_id}&group={GROUP}&content=1");
-        eventually("it is written", || {
+        eventually("the entry is written", || {
             http::post_form(writer.nacos(), V1, &form).status == 200
         });
 
@@ -148,7 +148,7 @@ fn a_change_on_any_node_reaches_the_listeners_of_every_node() {
                 .next_notification()
                 .is_some_and(|it| it["dataId"] != data_id)
             {}
-            eventually("the node serves it", || {
+            eventually("the node serves the entry", || {
                 config::get(node, &data_id).body == "1"
             });
         }

@@ -202,7 +202,7 @@ impl Client {
                 Box::new(move || Some(client.next_push()?.to_string()))
             }
             Entry::V1 { .. } => {
-                let mut socket = TcpStream::connect(self.http_port()).expect("it listens");
+                let mut socket = TcpStream::connect(self.http_port()).expect("an open port");
                 let headers = format!(
                     "Host: localhost\r\nAccept: text/event-stream\r\n{}",
                     self.authorization()
@@ -211,7 +211,7 @@ impl Client {
                     socket,
                     "GET /v1/services/{service} HTTP/1.1\r\n{headers}\r\n"
                 )
-                .expect("room");
+                .expect("a write");
                 Box::new(move || {
                     let mut bytes = [0; 4096];
                     let length = socket.read(&mut bytes).ok().filter(|length| *length > 0)?;
@@ -392,7 +392,7 @@ impl Client {
             query.extend(label.bytes());
         }
         query.extend([0, 16, 0, 1]);
-        let mut socket = TcpStream::connect(self.ports.dns).expect("it listens");
+        let mut socket = TcpStream::connect(self.ports.dns).expect("an open port");
         socket
             .set_read_timeout(Some(WAIT_TIMEOUT))
             .expect("a socket");
@@ -401,7 +401,7 @@ impl Client {
             .to_be_bytes();
         socket
             .write_all(&[&length, &query[..]].concat())
-            .expect("room");
+            .expect("a write");
         socket.read_exact(&mut length).expect("a length");
         let mut response = vec![0; u16::from_be_bytes(length).into()];
         socket.read_exact(&mut response).expect("a response");

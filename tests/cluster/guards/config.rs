@@ -170,7 +170,7 @@ fn narrowing_a_key_silences_exactly_the_listeners_that_it_no_longer_allows() {
         registry.ports.http,
         &(poll_form(&["lost", "kept"]) + &login),
     );
-    eventually("both listen", || {
+    eventually("both clients listen", || {
         registry.node.metric("rollcall_config_listeners") == 4
     });
 

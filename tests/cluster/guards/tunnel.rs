@@ -38,7 +38,7 @@ fn encrypt(connection: Arc<Connection>, config: Arc<ClientConfig>) -> io::Result
     session.complete_io(&mut &connection.server)?;
     let session = Mutex::new(session);
     Ok(Box::new(move |direction, mut bytes| {
-        let mut session = session.lock().expect("no holder panics");
+        let mut session = session.lock().expect("an unpoisoned lock");
         if direction == Direction::ToServer {
             session.writer().write_all(bytes)?;
             while session.wants_write() {

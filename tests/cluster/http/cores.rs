@@ -45,11 +45,13 @@ fn a_provider_is_renewed_and_removed_through_any_core() {
             let put = http::send(port, "PUT", &path, "", &round.to_string());
             assert_eq!(put.status, 200, "{put:?}");
         }
-        eventually("it is listed once", || listed(&[&round.to_string()]));
+        eventually("the provider is listed once", || {
+            listed(&[&round.to_string()])
+        });
 
         let removed = http::request(ports[round % 2], "DELETE", &path, None);
         assert_eq!(removed.status, 200, "{removed:?}");
-        eventually("it is gone", || listed(&[]));
+        eventually("the instance is gone", || listed(&[]));
     }
 }
 

@@ -23,10 +23,10 @@ fn assert_unfinished_bodies_are_refused(
         .map(|_| http::begin(port(&node), request.as_bytes()))
         .collect();
 
-    eventually("some are refused", || {
+    eventually("a request is refused", || {
         streams.iter().any(|it| http::peek_status(it) == Some(503))
     });
-    eventually("that is logged", || {
+    eventually("the refusal is logged", || {
         was_logged(&node, "unfinished HTTP requests use too much memory")
     });
     let put = http::send(
@@ -57,7 +57,7 @@ fn clients_that_do_not_read_a_list_share_its_memory() {
     let value = "x".repeat(4 * MIB);
     provider.register_ok(&Registration::new("big", "p").publish(Some(&[value.as_str().into()])));
     let is_listed = || http::get(node.nacos(), "/v1/services/big").body.len() > value.len();
-    eventually("it is listed", is_listed);
+    eventually("the instance is listed", is_listed);
     let ask = |accept: &str| {
         let head =
             format!("GET /v1/services/big HTTP/1.1\r\nHost: localhost\r\nAccept: {accept}\r\n\r\n");
@@ -92,13 +92,13 @@ fn the_connection_limit_applies_to_all_cores_together() {
         stream
     });
 
-    eventually("one is closed or refused", || {
+    eventually("the connection limit is logged", || {
         was_logged(&node, "too many HTTP connections")
     });
 }
 
 #[test]
-fn a_stranger_is_refused_before_its_body_is_sent() {
+fn an_unauthorized_request_is_refused_before_its_body_is_sent() {
     let node = Rollcall::with(Options::cores(2).with_nacos().set("access.open", ""));
     let key = Key::add(&node, "reader", &["--subscribe", "shop"]);
     let begin_put = |port, headers: &str| {

@@ -28,7 +28,7 @@ fn an_override_is_set_read_and_lifted() {
     assert_eq!(set.json(), json!({"success": true}));
     while !stream.next().is_empty() {}
     let instance = || http::get(port, "/v1/instances/shop").json()["instances"][0].take();
-    eventually("it shows as overridden", || {
+    eventually("the instance is overridden", || {
         instance()["overridden"] == true
     });
     let shown = ["address", "enabled", "weight", "metadata"].map(|it| instance()[it].take());
@@ -36,14 +36,16 @@ fn an_override_is_set_read_and_lifted() {
         json!(shown),
         json!(["10.0.0.1:80", false, 2.5, {"reason": "deploy"}])
     );
-    eventually("it can be read", || {
+    eventually("the override is returned", || {
         http::get(port, OVERRIDE).json()["instances"][0]["enabled"] == false
     });
 
     assert_eq!(http::request(port, "DELETE", OVERRIDE, None).status, 200);
 
     while stream.next() != ["10.0.0.1:80"] {}
-    eventually("it is gone", || http::get(port, OVERRIDE).status == 404);
+    eventually("the override is gone", || {
+        http::get(port, OVERRIDE).status == 404
+    });
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn the_value_of_a_provider_stays_text_whatever_its_type() {
         assert_eq!(put.status, 200, "{put:?}");
     }
 
-    eventually("all are in the default group", || {
+    eventually("the default group has all providers", || {
         values(&http::get(node.nacos(), SHOP).json()["providers"]) == [value; 3]
     });
     let list = http::send(node.nacos(), "GET", SHOP, FORM, "group=blue").json();

@@ -18,7 +18,7 @@ fn node_with_list() -> Rollcall {
         &value,
     );
     assert_eq!(put.status, 200, "{put:?}");
-    eventually("it is listed", || {
+    eventually("the instance is listed", || {
         values(&http::get(node.nacos(), SHOP).json()["providers"]).len() == 1
     });
     node

@@ -39,11 +39,13 @@ fn a_registration_is_accepted_in_every_form() {
     ];
 
     assert!(replies.iter().all(|it| it.body == "ok"), "{replies:?}");
-    eventually("all are listed", || client.ports() == [1, 2, 3, 4]);
+    eventually("all instances are listed", || {
+        client.ports() == [1, 2, 3, 4]
+    });
 }
 
 #[test]
-fn what_nacos_refuses_to_register_is_refused_unless_the_check_is_off() {
+fn registrations_that_nacos_refuses_are_refused_unless_the_check_is_off() {
     let lenient = Options::cores(1).with_nacos();
     let lenient = Rollcall::with(lenient.set("nacos.check_names", false));
     let strict = node(1);

@@ -4,7 +4,7 @@ use rollcall_tests::eventually;
 use serde_json::{Value as Json, json};
 
 use super::client::HttpClient;
-use super::{HEARD, UNKNOWN, node};
+use super::{BEAT_OK, UNKNOWN, node};
 
 const AT: &str = "ip=10.0.0.7&port=80";
 
@@ -48,7 +48,7 @@ fn a_heartbeat_finds_its_instance_by_address_and_changes_only_its_health() {
         "instance",
         &format!("{AT}&{fields}&{}", timers(5_000)),
     );
-    eventually("it is listed", || client.ports() == [80]);
+    eventually("the instance is listed", || client.ports() == [80]);
     let mut expected = client.hosts();
     assert_eq!(expected[0]["healthy"], false);
 
@@ -59,14 +59,14 @@ fn a_heartbeat_finds_its_instance_by_address_and_changes_only_its_health() {
         "ip=10.0.0.7&port=80&clusterName=WEST",
         AT,
     ] {
-        assert_eq!(beat(&client, query)["code"], HEARD, "{query}");
+        assert_eq!(beat(&client, query)["code"], BEAT_OK, "{query}");
     }
 
     expected[0]["healthy"] = json!(true);
-    eventually("it is healthy", || client.hosts() == expected);
+    eventually("the instance is healthy", || client.hosts() == expected);
     client.ok("POST", "instance", &format!("{AT}&clusterName=WEST"));
     eventually(
-        "it has moved",
+        "the instance has moved",
         || matches!(&client.hosts()[..], [only] if only["clusterName"] == "WEST"),
     );
     client.ok("DELETE", "instance", AT);

@@ -24,13 +24,13 @@ fn count(list: &Value) -> usize {
 }
 
 #[test]
-fn where_few_are_healthy_all_are_told_to_be_as_soon_as_that_is_set() {
+fn all_instances_are_returned_as_healthy_at_the_protect_threshold() {
     let node = node(2);
     for (port, healthy) in [(80, "true"), (81, "false")] {
         let instance = format!("instance?ip=10.0.0.1&port={port}&healthy={healthy}");
         assert_eq!(of_service(&node, "POST", &instance).body, "ok");
     }
-    eventually("one is healthy", || count(&list(&node)) == 1);
+    eventually("one instance is healthy", || count(&list(&node)) == 1);
     let before = list(&node)["lastRefTime"].as_u64();
 
     let set = of_service(&node, "POST", "service?protectThreshold=0.5&metadata=a%3Db");
@@ -41,7 +41,7 @@ fn where_few_are_healthy_all_are_told_to_be_as_soon_as_that_is_set() {
         (&service["protectThreshold"], &service["metadata"]["a"]),
         (&json!(0.5), &json!("b"))
     );
-    eventually("all are told to be healthy", || count(&list(&node)) == 2);
+    eventually("the threshold applies", || count(&list(&node)) == 2);
     let after = list(&node);
     assert_eq!(after["reachProtectionThreshold"], true);
     // Some clients ignore a list that is not newer than the previous one.
@@ -51,7 +51,7 @@ fn where_few_are_healthy_all_are_told_to_be_as_soon_as_that_is_set() {
         of_service(&node, "PUT", "service?protectThreshold=0").body,
         "ok"
     );
-    eventually("one is healthy again", || count(&list(&node)) == 1);
+    eventually("one instance is healthy again", || count(&list(&node)) == 1);
 }
 
 /// Starts a provider that responds with 200, or with 500 while `is_ill` is set.
@@ -78,7 +78,7 @@ fn provider(is_ill: Arc<AtomicBool>) -> SocketAddr {
 }
 
 #[test]
-fn a_persistent_instance_is_looked_at_by_the_path_that_is_set() {
+fn a_persistent_instance_is_probed_at_the_configured_path() {
     let node = node(1);
     cpu::release();
     let is_ill = Arc::new(AtomicBool::new(false));
@@ -90,23 +90,21 @@ fn a_persistent_instance_is_looked_at_by_the_path_that_is_set() {
         of_service(&node, "POST", &format!("instance?{instance}")).body,
         "ok"
     );
-    eventually("it is healthy", || count(&list(&node)) == 1);
+    eventually("the instance is healthy", || count(&list(&node)) == 1);
 
     is_ill.store(true, Ordering::Relaxed);
 
-    eventually("it is unhealthy, though it listens", || {
-        count(&list(&node)) == 0
-    });
+    eventually("the HTTP probe fails", || count(&list(&node)) == 0);
     let unlooked = "cluster?clusterName=DEFAULT&healthChecker=%7B%22type%22%3A%22NONE%22%7D";
     assert_eq!(of_service(&node, "PUT", unlooked).body, "ok");
-    eventually("nobody looks any more", || count(&list(&node)) == 1);
+    eventually("probing is off", || count(&list(&node)) == 1);
     let off = format!("health/instance?{instance}&healthy=false");
     assert_eq!(of_service(&node, "PUT", &off).body, "ok");
-    eventually("it is as its operator says", || count(&list(&node)) == 0);
+    eventually("the manual health applies", || count(&list(&node)) == 0);
 }
 
 #[test]
-fn worlds_that_are_apart_see_only_their_own() {
+fn nacos_and_bolt_services_are_separate_when_sharing_is_off() {
     let options = Options::cores(1).with_nacos();
     let node = Rollcall::with(options.set("nacos.shares_services", "false"));
     let mut other = node.client();
@@ -120,13 +118,13 @@ fn worlds_that_are_apart_see_only_their_own() {
         "ok"
     );
 
-    eventually("it is there", || count(&list(&node)) == 1);
+    eventually("the instance is listed", || count(&list(&node)) == 1);
     assert_eq!(list(&node)["hosts"][0]["ip"], "10.0.0.1");
     other.list_of(&["10.0.0.2:80"]);
 }
 
 #[test]
-fn whoever_looks_for_servers_and_namespaces_finds_them() {
+fn the_server_list_and_the_namespaces_are_served() {
     let node = node(1);
     let ask = |path: &str| http::get(node.nacos(), path);
 

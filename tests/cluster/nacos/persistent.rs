@@ -36,15 +36,15 @@ fn only_its_key_or_an_operator_removes_or_marks_a_persistent_instance() {
     other.ok("DELETE", "instance", &at);
 
     other.ok("POST", "instance", &instance(81));
-    eventually("both are listed and healthy", || {
+    eventually("both instances are healthy", || {
         owner.ports() == [80, 81] && owner.hosts().iter().all(|it| it["healthy"] == true)
     });
     operator.ok("PUT", "health/instance", &unhealthy);
-    eventually("it is unhealthy", || {
+    eventually("the instance is unhealthy", || {
         owner.hosts().iter().any(|it| it["healthy"] == false)
     });
     operator.ok("DELETE", "instance", &at);
-    eventually("it is gone", || owner.ports() == [81]);
+    eventually("the instance is gone", || owner.ports() == [81]);
     eventually("the removal is audited", || {
         let mut changes = node.logged("admin change").into_iter();
         changes.any(|line| line.to_string().contains("remove persistent instance"))
@@ -59,7 +59,7 @@ fn an_instance_is_listed_on_every_node_only_while_its_key_allows_it() {
     let client = |index: usize, key: &Key| HttpClient::new(&nodes[index]).with_key(key);
     let all_list = |ports: &[u64]| {
         for index in 0..nodes.len() {
-            eventually("the list follows", || {
+            eventually("the list is updated", || {
                 client(index, &other).ports() == ports
             });
         }
@@ -105,9 +105,9 @@ fn an_instance_that_an_earlier_release_stored_stays_listed() {
 
     let client = HttpClient::new(&node).with_key(&key);
     client.ok("POST", "instance", &instance(81));
-    eventually("both are listed", || client.ports() == [80, 81]);
+    eventually("both instances are listed", || client.ports() == [80, 81]);
     client.ok("DELETE", "instance", &instance(80));
-    eventually("it is gone", || client.ports() == [81]);
+    eventually("the instance is gone", || client.ports() == [81]);
 }
 
 #[test]

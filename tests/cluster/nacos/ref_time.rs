@@ -33,10 +33,12 @@ fn list(node: &Rollcall) -> Json {
 fn add(node: &Rollcall, port: u16) -> u64 {
     let client = HttpClient::new(node);
     let instance = format!("ip=provider.invalid&port={port}&ephemeral=false");
-    eventually("it is stored", || {
+    eventually("the instance is stored", || {
         client.status("POST", "instance", &instance) == 200
     });
-    eventually("it is listed", || client.ports().contains(&port.into()));
+    eventually("the instance is listed", || {
+        client.ports().contains(&port.into())
+    });
     let time = Cell::new(0);
     eventually("the list is available", || {
         time.set(time_of(&list(node)));

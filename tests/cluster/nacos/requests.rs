@@ -38,7 +38,7 @@ fn a_wrong_path_or_method_reaches_no_other_operation() {
         "instance",
         "ip=provider.invalid&port=81&ephemeral=false",
     );
-    eventually("only that is listed", || client.ports() == [81]);
+    eventually("only port 81 is listed", || client.ports() == [81]);
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn a_burst_of_service_lists_and_persistent_writes_is_served() {
         assert_eq!(response["success"], true, "{response}");
     }
     let client = HttpClient::new(&node);
-    eventually("all are listed", || {
+    eventually("all instances are listed", || {
         client.ports().len() == usize::from(CLIENTS)
     });
 }

@@ -38,7 +38,7 @@ fn ids_addresses_and_every_instance_of_a_batch_come_back() {
         "fd00::2",
         "[fd00::3]"
     ]);
-    eventually("all are listed", || column(&client, "ip") == ips);
+    eventually("all instances are listed", || column(&client, "ip") == ips);
     assert_eq!(
         column(&client, "metadata"),
         json!([{}, {"a": "b"}, {}, {}, {}, {}])
@@ -66,7 +66,7 @@ fn ids_addresses_and_every_instance_of_a_batch_come_back() {
 
     grpc.deregister("shop", &instances[0]);
     client.ok("DELETE", "instance", "ip=fd00::3&port=80");
-    eventually("none is left", || client.ports().is_empty());
+    eventually("the list is empty", || client.ports().is_empty());
 }
 
 /// With this grace period, a removal that waits for it does not happen within the test.
@@ -78,12 +78,12 @@ fn a_registration_ends_with_the_last_stream_also_right_after_the_start() {
     let mut grpc = RawGrpc::connect(&node);
     let [first, second] = [grpc.open_stream(), grpc.open_stream()];
     grpc.register(&[80], &[]);
-    eventually("it is listed", || client.ports() == [80]);
+    eventually("the instance is listed", || client.ports() == [80]);
 
     grpc.reset(first);
     grpc.register(&[80, 81], &[]);
     eventually("the connection still works", || client.ports() == [80, 81]);
 
     grpc.reset(second);
-    eventually("both are gone", || client.ports().is_empty());
+    eventually("the list is empty", || client.ports().is_empty());
 }

@@ -25,7 +25,7 @@ fn field(client: &HttpClient, name: &str) -> Vec<Json> {
 fn every_api_version_disables_a_grpc_instance_which_can_still_be_read() {
     let node = node(2);
     let (client, _provider) = (HttpClient::new(&node), register(&node, 80));
-    eventually("it is listed", || client.ports() == [80]);
+    eventually("the instance is listed", || client.ports() == [80]);
 
     for (method, path) in [
         ("PUT", "v1/ns/instance"),
@@ -39,7 +39,7 @@ fn every_api_version_disables_a_grpc_instance_which_can_still_be_read() {
             let reply = client.send(method, path, &format!("{ADDRESS}&enabled={enabled}"));
 
             assert_eq!(reply.status, 200, "{method} {path}: {reply:?}");
-            eventually("the list follows", || client.ports() == ports);
+            eventually("the list is updated", || client.ports() == ports);
             let instance = client.ok("GET", "instance", ADDRESS).json();
             assert_eq!(instance["enabled"], !ports.is_empty());
         }
@@ -50,7 +50,7 @@ fn every_api_version_disables_a_grpc_instance_which_can_still_be_read() {
 fn an_update_keeps_omitted_fields_and_replaces_earlier_metadata_edits() {
     let node = node(1);
     let (client, _provider) = (HttpClient::new(&node), register(&node, 80));
-    eventually("it is listed", || client.ports() == [80]);
+    eventually("the instance is listed", || client.ports() == [80]);
 
     client.ok(
         "PUT",
@@ -59,7 +59,7 @@ fn an_update_keeps_omitted_fields_and_replaces_earlier_metadata_edits() {
     );
     client.ok("PATCH", "instance", &format!("{ADDRESS}&metadata=b%3D2"));
 
-    eventually("the edit lies over the registered metadata", || {
+    eventually("the edit overrides the registered metadata", || {
         field(&client, "metadata") == [json!({"version": "1", "b": "2"})]
     });
     assert_eq!(field(&client, "weight"), [json!(3.0)]);
@@ -74,7 +74,7 @@ fn a_batch_edits_the_metadata_of_all_or_some_instances() {
     let mut bolt = node.client();
     let registration = Registration::new("shop", "one");
     bolt.register_ok(&registration.publish(Some(&["10.0.0.7:81".into()])));
-    eventually("both are listed", || client.ports() == [80, 81]);
+    eventually("both instances are listed", || client.ports() == [80, 81]);
     let batch = "instance/metadata/batch";
 
     let all = client.ok("PUT", batch, "metadata=a%3D1,b%3D2").json();
@@ -88,7 +88,9 @@ fn a_batch_edits_the_metadata_of_all_or_some_instances() {
         json!({"version": "1", "a": "1", "b": "2"}),
         json!({"b": "2"}),
     ];
-    eventually("both are edited", || field(&client, "metadata") == expected);
+    eventually("both instances are edited", || {
+        field(&client, "metadata") == expected
+    });
     assert_eq!(
         client.status("PUT", batch, "metadata=a%3D1&instances=x"),
         400

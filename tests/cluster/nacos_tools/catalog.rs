@@ -213,7 +213,7 @@ fn subscribers_of_every_protocol_are_listed_once_per_address_application_and_lib
 
     drop((clients, bolt));
 
-    eventually("none is left", || {
+    eventually("the list is empty", || {
         subscribers("serviceName=shop")["count"] == 0
     });
 }

@@ -85,11 +85,11 @@ fn every_request_works_in_every_style_and_only_oneway_gets_no_response() {
             let list = run(style, client.subscribe_call(Scope::Zone, SERVICE));
             let value = run(style, client.configure_call("switch"));
             let publisher = run(style, client.publish_call(SERVICE, ["a"]));
-            eventually("it is listed", || is_list(list.peek(), &["a"]));
+            eventually("the instance is listed", || is_list(list.peek(), &["a"]));
             run(style, publisher.republish_call(["b"]));
-            eventually("it is updated", || is_list(list.peek(), &["b"]));
+            eventually("the list is updated", || is_list(list.peek(), &["b"]));
             run(style, publisher.unregister_call());
-            eventually("it is removed", || is_list(list.peek(), &[]));
+            eventually("the instance is removed", || is_list(list.peek(), &[]));
             eventually("the value arrives", || {
                 value.peek().as_deref() == Some("on")
             });
@@ -114,12 +114,12 @@ fn every_request_works_in_every_style_and_only_oneway_gets_no_response() {
 #[test]
 fn calls_time_out_and_a_slow_or_panicking_callback_affects_nothing_else() {
     let node = Rollcall::start(1);
-    let (settings, events) = heard(at(&node));
+    let (settings, events) = with_events(at(&node));
     with_both_clients!(settings, |client| {
         let kept = client
             .publish_call(SERVICE, ["kept"])
             .wait()
-            .expect("taken");
+            .expect("accepted");
         let (release, released) = sync_channel::<()>(0);
         let (running, is_running) = sync_channel(2);
         let also_running = running.clone();
@@ -194,7 +194,9 @@ fn a_general_request_gets_its_response_or_its_error() {
         let unanswered = client
             .call(Request::new("com.example.Unknown", []))
             .future();
-        eventually("it is sent", || tap.request_counts().last() == Some(&3));
+        eventually("the request is sent", || {
+            tap.request_counts().last() == Some(&3)
+        });
         tap.connections().last().expect("a connection").cut();
         assert_eq!(unanswered.wait(), Err(Error::ConnectionClosed));
         program::signal(node.pid(), "CONT");
@@ -203,10 +205,12 @@ fn a_general_request_gets_its_response_or_its_error() {
     // A client that is dropped before it has connected still delivers its oneway requests.
     let client = Client::connect(tap.settings()).expect("settings");
     for _ in 0..1_000 {
-        client.call(sync_config()).oneway().expect("room");
+        client.call(sync_config()).oneway().expect("queue space");
     }
     drop(client);
-    eventually("all arrive", || tap.request_counts().contains(&1_000));
+    eventually("all requests arrive", || {
+        tap.request_counts().contains(&1_000)
+    });
 }
 
 /// This fails to compile if a public type loses a trait that programs rely on.

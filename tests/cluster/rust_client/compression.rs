@@ -23,7 +23,7 @@ fn each_subscriber_gets_the_format_that_it_asked_for() {
         .collect();
     let texts: Vec<_> = texts.iter().map(String::as_str).collect();
     let provider = Client::connect(at(&node)).expect("settings");
-    let _publisher = provider.publish(SERVICE, &texts).expect("taken");
+    let _publisher = provider.publish(SERVICE, &texts).expect("accepted");
     // This client's decoder knows no compression.
     let mut plain = node.client();
     plain.register_ok(&Registration::new(SERVICE, "plain").subscribe("dataCenter"));

@@ -39,7 +39,7 @@ fn the_examples_run() {
     }
     assert_succeeds(bolt_request::run, &node.addresses.bolt.to_string());
 
-    eventually("they leave nothing behind", || {
+    eventually("all connections are closed", || {
         node.addresses.connections("").is_empty()
     });
 }

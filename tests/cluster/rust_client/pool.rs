@@ -58,12 +58,16 @@ fn connections_open_lazily_keep_their_services_and_reopen_in_the_background() {
         |client| {
             let before = tap.connections().len();
             let counts = || tap.request_counts().split_off(before);
-            let publish =
-                |service: &str| client.publish_call(service, ["a"]).wait().expect("taken");
+            let publish = |service: &str| {
+                client
+                    .publish_call(service, ["a"])
+                    .wait()
+                    .expect("accepted")
+            };
 
             let (first, second) = (publish("first"), publish("second"));
             let also_first = publish("first");
-            first.republish_call(["b"]).wait().expect("taken");
+            first.republish_call(["b"]).wait().expect("accepted");
             also_first.unregister_call().wait().expect("removed");
             second.unregister_call().wait().expect("removed");
             assert_eq!(counts(), [4, 2]);
@@ -93,15 +97,16 @@ fn every_connection_of_a_pool_uses_tls_and_the_key() {
     let secret = add_key(&guarded, "orders", &["--publish", "*", "--subscribe", "*"]);
 
     for settings in [at(&secure).tls(tls), at(&guarded).key("orders", &secret)] {
-        let (settings, events) = heard(settings.connections(3).balancer(Balancer::RoundRobin));
+        let (settings, events) =
+            with_events(settings.connections(3).balancer(Balancer::RoundRobin));
         with_both_clients!(settings, |client| {
             for service in ["a", "b", "c"] {
                 let publisher = client
                     .publish_call(service, ["here"])
                     .oneway()
-                    .expect("fit");
+                    .expect("valid");
                 let list = client.subscribe(service).expect("a name");
-                eventually("it is listed", || is_list(list.peek(), &["here"]));
+                eventually("the instance is listed", || is_list(list.peek(), &["here"]));
                 publisher.unregister_call().wait().expect("removed");
             }
             let connected = events
@@ -119,19 +124,19 @@ fn the_registrations_of_a_pool_survive_the_death_of_a_node() {
     let servers = nodes.iter().map(|node| node.addresses.bolt.to_string());
     let settings = Settings::servers(servers).patience(WAIT_TIMEOUT);
     let settings = settings.connections(3).balancer(Balancer::RoundRobin);
-    let (observed, events) = heard(settings.clone());
+    let (observed, events) = with_events(settings.clone());
     let observer = Client::connect(observed).expect("settings");
     let clients = Rust::both(&settings);
     let services: Vec<_> = (0..12).map(|number| format!("service-{number}")).collect();
     let publish =
         |(number, service): (usize, &String)| clients[number / 6].publish(service, &["1"]);
     let publishers: Result<Vec<_>, _> = services.iter().enumerate().map(publish).collect();
-    let mut publishers = publishers.expect("taken");
+    let mut publishers = publishers.expect("accepted");
     let lists: Vec<_> = services
         .iter()
         .map(|it| observer.subscribe(&**it).expect("a name"))
         .collect();
-    eventually("all are listed", || {
+    eventually("all instances are listed", || {
         lists.iter().all(|it| is_list(it.peek(), &["1"]))
     });
     eventually("six connections have two publishers each", || {

@@ -47,7 +47,7 @@ impl Tap {
     }
 
     pub(super) fn connections(&self) -> MutexGuard<'_, Vec<Tapped>> {
-        self.connections.lock().expect("no holder panics")
+        self.connections.lock().expect("an unpoisoned lock")
     }
 
     /// The number of requests on each connection.
@@ -84,7 +84,7 @@ fn recorder(
     edit: fn(&mut [u8]),
 ) -> Filter {
     let index = {
-        let mut all = all.lock().expect("no holder panics");
+        let mut all = all.lock().expect("an unpoisoned lock");
         all.push(Tapped {
             connection: Arc::clone(&connection),
             to_server: Vec::new(),
@@ -96,10 +96,10 @@ fn recorder(
     Box::new(move |direction, chunk| {
         let mut bytes = buffers[direction as usize]
             .lock()
-            .expect("no holder panics");
+            .expect("an unpoisoned lock");
         bytes.extend(chunk);
         while let Some((frame, len)) = Frame::decode(&bytes) {
-            let mut all = all.lock().expect("no holder panics");
+            let mut all = all.lock().expect("an unpoisoned lock");
             if direction == Direction::ToServer {
                 edit(&mut bytes[..len]);
                 all[index].to_server.push(frame);

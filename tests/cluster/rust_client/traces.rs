@@ -17,7 +17,7 @@ fn traced_node() -> Rollcall {
 /// Waits until a call has finished, and takes its steps.
 fn take_call(steps: &Steps, is_wanted: impl Fn(&CallInfo) -> bool) -> (CallInfo, Vec<CallStep>) {
     let finished = || {
-        let steps = steps.lock().expect("no holder panics");
+        let steps = steps.lock().expect("an unpoisoned lock");
         let mut steps = steps.iter();
         let last =
             steps.find(|(call, step)| is_wanted(call) && matches!(step, CallStep::Finished(_)));
@@ -25,7 +25,7 @@ fn take_call(steps: &Steps, is_wanted: impl Fn(&CallInfo) -> bool) -> (CallInfo,
     };
     eventually("the call finishes", || finished().is_some());
     let call = finished().expect("it has finished");
-    let mut steps = steps.lock().expect("no holder panics");
+    let mut steps = steps.lock().expect("an unpoisoned lock");
     let own = steps.extract_if(.., |(it, _)| it.id == call.id);
     let own = own.map(|(_, step)| step).collect();
     (call, own)
@@ -53,7 +53,7 @@ fn the_hook_sees_each_step_and_the_node_logs_the_same_request() {
     let settings = at(&node).on_call(move |call, step| {
         recorded
             .lock()
-            .expect("no holder panics")
+            .expect("an unpoisoned lock")
             .push((call.clone(), step.clone()));
         assert!(
             call.operation != Operation::Subscribe,
@@ -69,7 +69,10 @@ fn the_hook_sees_each_step_and_the_node_logs_the_same_request() {
             (CallStyle::Background, &answered[..])
         );
 
-        let publisher = client.publish_call(SERVICE, ["a"]).wait().expect("taken");
+        let publisher = client
+            .publish_call(SERVICE, ["a"])
+            .wait()
+            .expect("accepted");
         let (call, own) = take_call(&steps, |it| it.operation == Operation::Publish);
         assert_eq!((call.style, &own[..]), (CallStyle::Blocking, &answered[..]));
         assert_eq!(call.service.as_deref(), Some(SERVICE));
@@ -84,7 +87,7 @@ fn the_hook_sees_each_step_and_the_node_logs_the_same_request() {
             "{response}"
         );
 
-        publisher.republish_call(["b"]).oneway().expect("fit");
+        publisher.republish_call(["b"]).oneway().expect("valid");
         let (call, own) = take_call(&steps, |it| it.style == CallStyle::Oneway);
         assert_eq!(own, [Started, Sent, Finished(Ok(()))]);
         assert_eq!(line_about(&node, "request received", &call)["oneway"], true);

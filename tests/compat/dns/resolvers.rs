@@ -105,7 +105,7 @@ fn unbound_resolves_with_strict_qname_minimization_and_random_case() {
         eventually("the name is missing", || {
             unbound.code("org.example.Echo.rollcall") == NXDomain
         });
-        eventually("a long answer is whole", || {
+        eventually("a long answer is complete", || {
             unbound.ask_over_tcp("many.rollcall", A).answers.len() == 200
         });
     }

@@ -191,7 +191,7 @@ fn dubbo_and_spring_work_through_the_kill_of_their_node() {
     assert_eq!(dubbo.take_errors(), [""; 0]);
     let registered = publishers(&nodes);
     gather_clients(&nodes);
-    eventually("all have registered there", || {
+    eventually("the first node has all registrations", || {
         publishers(&nodes[..1]) >= registered
     });
     // The move only prepares the kill.
@@ -199,7 +199,7 @@ fn dubbo_and_spring_work_through_the_kill_of_their_node() {
 
     nodes[0].kill_now();
 
-    eventually("all have registered again", || {
+    eventually("all applications reregister", || {
         publishers(&nodes[1..]) >= registered
     });
     spring.assert_it_refreshes_and_goes_offline(&nodes[1]);

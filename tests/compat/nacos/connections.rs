@@ -61,7 +61,7 @@ fn smart_reload_spreads_java_clients_over_the_cluster() {
     }
     let counts = || [0, 1, 2].map(|index| nodes[index].metric("rollcall_connections"));
     gather_clients(&nodes);
-    eventually("all are on one node", || counts() == [9, 0, 0]);
+    eventually("one node has all clients", || counts() == [9, 0, 0]);
 
     let path = "/nacos/v2/core/loader/smartReloadCluster";
     assert_eq!(http::get(nodes[2].addresses.session, path).body, "Ok");

@@ -16,14 +16,14 @@ fn ask(node: &Rollcall, method: &str, path: &str) -> http::Reply {
     let mut headers = reply.headers.iter();
     let (_, to) = headers
         .find(|(name, _)| name == "location")
-        .expect("it says where to ask");
+        .expect("a Location header");
     let (at, _) = to["http://".len()..].split_once('/').expect("a path");
     assert_eq!(at, node.addresses.session.to_string());
     http::request(node.addresses.session, method, path, None)
 }
 
 #[test]
-fn operators_see_each_client_and_have_it_connect_anew_while_nobody_sees_fewer() {
+fn operators_list_and_reconnect_clients_and_no_list_shrinks() {
     let node = node(2);
     let clients = MOVED.map(|kind| SimClient::connected_to(kind, &node));
     let mut clients: Vec<_> = clients.into();
@@ -43,7 +43,7 @@ fn operators_see_each_client_and_have_it_connect_anew_while_nobody_sees_fewer() 
     let before: Vec<_> = publishers().collect();
     assert_eq!(before.len(), 2);
     let current = ask(&node, "GET", "/nacos/v2/core/loader/current").json();
-    let known = current.as_object().expect("by name").values();
+    let known = current.as_object().expect("an object").values();
     let known: Vec<_> = known.map(|it| &it["metaInfo"]["version"]).collect();
     assert!(
         known.len() >= 3 && known.iter().all(|it| it.is_string()),
@@ -64,7 +64,7 @@ fn operators_see_each_client_and_have_it_connect_anew_while_nobody_sees_fewer() 
         assert_eq!(ask(&node, "GET", &away).body, "success");
     }
 
-    eventually("both have another connection", || {
+    eventually("both clients reconnect", || {
         publishers().len() == 2 && publishers().all(|client| !before.contains(&client))
     });
     let seen = observer.peek("sees");

@@ -21,7 +21,7 @@ fn other_core(core: usize, cores: usize) -> usize {
     (core + 1) % cores
 }
 
-fn a_published_client_that_is_cut_comes_back_and_nobody_notices(cores: usize) {
+fn a_third_party_client_reconnects_without_affecting_subscribers(cores: usize) {
     let node = Rollcall::start(cores);
     for kind in [
         ClientKind::Java("5.4.2"),
@@ -65,9 +65,9 @@ fn a_published_client_that_is_cut_comes_back_and_nobody_notices(cores: usize) {
         client.lists_until_strings("list", &["mine again", "after the release"]);
     }
 }
-on_one_and_two_cores!(a_published_client_that_is_cut_comes_back_and_nobody_notices);
+on_one_and_two_cores!(a_third_party_client_reconnects_without_affecting_subscribers);
 
-fn a_reader_without_progress_is_cut_and_what_it_published_stays_for_a_grace(cores: usize) {
+fn a_stalled_reader_is_disconnected_and_its_publishers_get_a_grace_period(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).set("session.grace_ms", 60_000));
     let mut observer = observer_of(&node, "of the slow");
     let mut slow = node.client();
@@ -101,7 +101,7 @@ fn a_reader_without_progress_is_cut_and_what_it_published_stays_for_a_grace(core
         );
     }
     cpu::release();
-    eventually("a reader without progress is cut", || {
+    eventually("the stalled reader is disconnected", || {
         node.addresses.core_of(address).is_none()
     });
 
@@ -115,7 +115,7 @@ fn a_reader_without_progress_is_cut_and_what_it_published_stays_for_a_grace(core
     assert_eq!(
         observer.list().strings(),
         ["news", "value"],
-        "nobody noticed the cut"
+        "the publisher stayed listed"
     );
 }
-on_one_and_two_cores!(a_reader_without_progress_is_cut_and_what_it_published_stays_for_a_grace);
+on_one_and_two_cores!(a_stalled_reader_is_disconnected_and_its_publishers_get_a_grace_period);

@@ -103,10 +103,9 @@ fn guesses_are_throttled_counted_and_logged_on_every_path() {
         let lines = lines.into_iter().map(|line| line.to_string());
         lines.filter(|line| line.contains("throttled")).count()
     };
-    eventually(
-        "each protocol but Bolt, which has its own line, has one",
-        || lines() == 4,
-    );
+    eventually("a refusal is logged for each protocol but Bolt", || {
+        lines() == 4
+    });
 }
 
 #[test]

@@ -124,7 +124,9 @@ fn a_long_poll_waits_with_the_tag_that_nginx_made_weak() {
         )
     };
     assert_eq!(put(nginx.address, "10.0.0.1:80", "ttl=600").status, 200);
-    eventually("it is listed", || !listed(nginx.address).is_empty());
+    eventually("the instance is listed", || {
+        !listed(nginx.address).is_empty()
+    });
 
     let packed = get(0, "Accept-Encoding: gzip\r\n");
     let tag = packed.header("etag").expect("an entity tag");
@@ -165,7 +167,7 @@ fn each_request_of_a_provider_may_reach_another_node_behind_haproxy() {
         http::request(haproxy.address, "DELETE", &provider, None).status,
         200
     );
-    eventually("it is gone", || lists_only(&[]));
+    eventually("the instance is gone", || lists_only(&[]));
 
     let instance =
         "serviceName=shop&ip=10.0.0.1&port=80&metadata=preserved.ip.delete.timeout=600000";
@@ -181,5 +183,5 @@ fn each_request_of_a_provider_may_reach_another_node_behind_haproxy() {
         assert_eq!(beat.json()["code"], 10_200, "{beat:?}");
     }
     succeed("DELETE", "/nacos/v1/ns/instance", instance, "ok");
-    eventually("it is gone", || lists_only(&[]));
+    eventually("the instance is gone", || lists_only(&[]));
 }

@@ -33,7 +33,7 @@ fn publish(node: &Rollcall, text: &str) -> RawClient {
 }
 
 #[test]
-fn published_clients_show_all_centers_together_and_go_on_to_do_so() {
+fn third_party_clients_keep_a_merged_list_of_all_data_centers() {
     let [east, west] = ["east", "west"].map(|name| center(name, 1));
     name(&east, "west", &[west.addresses.bolt]);
     let (_here, _there) = (publish(&east, "in east"), publish(&west, "in west"));

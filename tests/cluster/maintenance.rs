@@ -14,7 +14,7 @@ use rollcall_tests::cluster_checks::{
 
 /// Runs an admin command through this node. Returns its standard output, or its standard error on
 /// failure. Retries if the Raft leader is missing or lost, as an operator would.
-fn tell(node: &Rollcall, words: &str) -> Result<String, String> {
+fn run_admin(node: &Rollcall, words: &str) -> Result<String, String> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let why = match Cli::line(words).at(node.addresses.data).result() {
@@ -39,7 +39,7 @@ fn held(asked: &Rollcall, name: &str) -> (u64, u64) {
 }
 
 #[test]
-fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
+fn a_drained_node_can_be_stopped_permanently_without_affecting_clients() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     let mut publishers = [
@@ -49,22 +49,22 @@ fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
     let mut watching = subscribers(&nodes[..2]);
     assert_all_receive(&mut watching, &["first", "second"]);
 
-    let told = tell(&nodes[0], "drain n2").expect("others can keep it");
+    let told = run_admin(&nodes[0], "drain n2").expect("the drain succeeds");
 
     assert!(
         told.ends_with("n2 is drained and can be stopped permanently\n"),
         "{told}"
     );
     assert_eq!(held(&nodes[0], "n2"), (0, 0));
-    eventually("another node knows", || held(&nodes[1], "n2") == (0, 0));
+    eventually("n1 sees the drain", || held(&nodes[1], "n2") == (0, 0));
     // The drained state survives a restart. Only an operator can cancel it.
     nodes[2].stop();
     nodes[2].restart();
     wait_until_settled(&nodes);
     assert_eq!(held(&nodes[1], "n2"), (0, 0));
-    tell(&nodes[0], "drain n2 --cancel").expect("it may take part");
-    eventually("it has its part", || held(&nodes[1], "n2").0 > 0);
-    tell(&nodes[0], "drain n2").expect("it may leave again");
+    run_admin(&nodes[0], "drain n2 --cancel").expect("the drain is canceled");
+    eventually("n2 owns slots again", || held(&nodes[1], "n2").0 > 0);
+    run_admin(&nodes[0], "drain n2").expect("the drain succeeds");
     publishers[0].publish_all(&services(), "first", 2, "meanwhile");
     assert_all_receive(&mut watching, &["meanwhile", "second"]);
     nodes[2].stop();
@@ -72,8 +72,8 @@ fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
     wait_until_settled(&nodes);
     publishers[1].publish_all(&services(), "second", 2, "afterwards");
     assert_all_receive(&mut watching, &["meanwhile", "afterwards"]);
-    tell(&nodes[0], "drain n1").expect("one is left that can keep it");
-    let refused = tell(&nodes[0], "drain n0").expect_err("nobody is left");
+    run_admin(&nodes[0], "drain n1").expect("n0 takes the slots");
+    let refused = run_admin(&nodes[0], "drain n0").expect_err("n0 is the last node");
     assert!(
         refused.contains("no other node can take its slots"),
         "{refused}"
@@ -86,28 +86,28 @@ fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
 }
 
 #[test]
-fn a_new_node_gets_its_part_when_operators_let_it_and_copies_are_as_many_as_they_say() {
+fn a_new_node_gets_slots_once_moves_resume_and_the_replica_count_can_change() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     let mut publisher = publisher(&nodes[0], "here");
     let mut watching = subscribers(&nodes);
     assert_all_receive(&mut watching, &["here"]);
 
-    tell(&nodes[0], "moves pause").expect("it is a switch");
+    run_admin(&nodes[0], "moves pause").expect("the command succeeds");
     nodes.push(Rollcall::with(cluster.non_meta_options("new")));
     eventually("the new node is listed", || {
         let told = http::get(nodes[0].addresses.session, "/api/cluster").json();
         told["nodes"].as_array().map(Vec::len) == Some(4)
     });
     assert_eq!(held(&nodes[0], "new"), (0, 0));
-    tell(&nodes[0], "moves resume").expect("it is a switch");
+    run_admin(&nodes[0], "moves resume").expect("the command succeeds");
     wait_until_settled(&nodes);
     assert!(held(&nodes[0], "new").0 > 0);
     publisher.publish_all(&services(), "here", 2, "moved");
     assert_all_receive(&mut watching, &["moved"]);
 
-    tell(&nodes[3], "copies 2").expect("a number that may be");
-    eventually("each slot has an owner and one copy", || {
+    run_admin(&nodes[3], "copies 2").expect("a valid replica count");
+    eventually("each slot has an owner and one replica", || {
         let all = ["n0", "n1", "n2", "new"].map(|name| held(&nodes[0], name));
         let owned: u64 = all.iter().map(|(owned, _)| owned).sum();
         owned == all.iter().map(|(_, copied)| copied).sum::<u64>()
@@ -118,7 +118,7 @@ fn a_new_node_gets_its_part_when_operators_let_it_and_copies_are_as_many_as_they
 
 /// An operator can trace a change through the logs of the nodes that handled it.
 #[test]
-fn a_change_is_followed_from_the_client_that_publishes_to_the_one_that_is_pushed() {
+fn a_change_is_traced_from_the_publisher_to_the_subscriber() {
     let cluster = Cluster::new().set("log.follow_one_in", 1);
     let nodes = cluster.start_all();
     let is_of_third = |service: &String| {
@@ -127,7 +127,7 @@ fn a_change_is_followed_from_the_client_that_publishes_to_the_one_that_is_pushed
         http::get(nodes[0].addresses.session, &path).json()["owner"]["name"] == "n2"
     };
     let service = services().into_iter().find(is_of_third);
-    let service = [service.expect("it owns a third")];
+    let service = [service.expect("a service owned by n2")];
     let mut publisher = nodes[0].client();
     publisher.publish_all(&service, "first", 1, "before");
     let mut subscriber = nodes[1].client();
@@ -136,7 +136,7 @@ fn a_change_is_followed_from_the_client_that_publishes_to_the_one_that_is_pushed
 
     publisher.publish_all(&service, "first", 2, "after");
     let shown = subscriber.lists_until(&service, &["after"]);
-    let version = shown.last().expect("it was shown").version;
+    let version = shown.last().expect("a pushed list").version;
     for (node, step) in [(&nodes[2], "changed"), (&nodes[1], "acknowledged")] {
         eventually("the node has logged its last step", || {
             let told = node.logged("change traced");
@@ -192,7 +192,7 @@ fn metas(asked: &Rollcall) -> Vec<String> {
 }
 
 #[test]
-fn another_node_runs_meta_in_the_place_of_one_and_the_truth_goes_on() {
+fn a_meta_node_is_replaced_while_the_cluster_keeps_serving() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     nodes.push(Rollcall::with(cluster.non_meta_options("new")));
@@ -201,9 +201,9 @@ fn another_node_runs_meta_in_the_place_of_one_and_the_truth_goes_on() {
     let mut watching = subscribers(&nodes);
     assert_all_receive(&mut watching, &["here"]);
 
-    tell(&nodes[1], "meta replace n0 new").expect("both are there");
+    run_admin(&nodes[1], "meta replace n0 new").expect("the voter is replaced");
 
-    eventually("all know who decides", || {
+    eventually("all nodes list the new voters", || {
         let knows = |node| metas(node) == ["n1", "n2", "new"];
         nodes.iter().all(knows)
     });
@@ -212,41 +212,41 @@ fn another_node_runs_meta_in_the_place_of_one_and_the_truth_goes_on() {
     // Two of the three current voters remain, which is a majority.
     let gone = id(&nodes[3], "n1");
     nodes[..2].iter_mut().for_each(Rollcall::kill_now);
-    tell(&nodes[2], "copies 2").expect("most of them are there");
-    tell(&nodes[3], &format!("meta remove {gone}")).expect("it is gone for good");
+    run_admin(&nodes[2], "copies 2").expect("a majority remains");
+    run_admin(&nodes[3], &format!("meta remove {gone}")).expect("the voter is removed");
     nodes[3].stop();
     nodes[3].restart();
     wait_until_settled(&nodes[2..]);
     // The restarted node votes again, although no configured meta list names it.
-    eventually("both decide", || metas(&nodes[2]) == ["n2", "new"]);
+    eventually("both nodes vote", || metas(&nodes[2]) == ["n2", "new"]);
     publisher.publish_all(&services(), "here", 3, "two are left");
     assert_all_receive(&mut watching[2..3], &["two are left"]);
 }
 
 #[test]
-fn a_cluster_goes_on_from_one_meta_node_when_the_others_are_lost_for_good() {
+fn a_cluster_recovers_from_one_meta_node_after_losing_the_others() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     let mut publisher = publisher(&nodes[0], "here");
     let mut watching = subscribers(&nodes[..1]);
     assert_all_receive(&mut watching, &["here"]);
-    let refused = tell(&nodes[0], "meta recover --yes").expect_err("nothing is lost");
+    let refused = run_admin(&nodes[0], "meta recover --yes").expect_err("a majority exists");
     assert!(
         refused.contains("the meta nodes have a majority"),
         "{refused}"
     );
     nodes.drain(1..).for_each(|mut lost| lost.kill_now());
-    eventually("nobody leads", || {
+    eventually("there is no leader", || {
         let told = http::get(nodes[0].addresses.session, "/api/cluster").json();
         told["leader"].is_null()
     });
-    eventually("it is known who is lost", || {
-        tell(&nodes[0], "meta recover").is_ok()
+    eventually("the lost nodes are detected", || {
+        run_admin(&nodes[0], "meta recover").is_ok()
     });
-    let told = tell(&nodes[0], "meta recover").expect("it runs meta");
+    let told = run_admin(&nodes[0], "meta recover").expect("the dry run succeeds");
     assert!(told.contains("Nothing was changed"), "{told}");
 
-    let told = tell(&nodes[0], "meta recover --yes").expect("nobody else is there");
+    let told = run_admin(&nodes[0], "meta recover --yes").expect("recovery succeeds");
 
     assert!(told.contains("in generation 1"), "{told}");
     wait_until_settled(&nodes);
@@ -258,7 +258,7 @@ fn a_cluster_goes_on_from_one_meta_node_when_the_others_are_lost_for_good() {
     let mut given_up = given_up.command(&Addresses::free(), &cluster.data_dir(1));
     let mut given_up = given_up.spawn().expect("the binary");
     assert_eq!(wait(&mut given_up, WAIT_TIMEOUT).code(), Some(69));
-    std::fs::remove_dir_all(cluster.data_dir(1)).expect("a folder of ours");
+    std::fs::remove_dir_all(cluster.data_dir(1)).expect("a writable folder");
     nodes.push(cluster.start(1));
     wait_until_settled(&nodes);
     publisher.publish_all(&services(), "here", 3, "together");
@@ -266,7 +266,7 @@ fn a_cluster_goes_on_from_one_meta_node_when_the_others_are_lost_for_good() {
 }
 
 #[test]
-fn what_operators_have_set_is_put_back_elsewhere() {
+fn a_backup_restores_the_admin_settings_on_another_node() {
     let [one, other] = [(); 2].map(|()| Rollcall::start(1));
     one.stop_pushes(true);
     one.put_config("flag", 7, "on \"every\" host");
@@ -274,23 +274,24 @@ fn what_operators_have_set_is_put_back_elsewhere() {
     let taken_off = http::post_form(one.addresses.meta, "/api/clientManager/clientOff", off);
     assert_eq!(taken_off.json()["success"], true);
     let shown = |node: &Rollcall| http::get(node.addresses.data, "/api/operators").json();
-    let backup = tell(&one, "backup").expect("it can be read");
+    let backup = run_admin(&one, "backup").expect("a backup");
     let file = one.data_dir().join("backup.json");
-    std::fs::write(&file, &backup).expect("a folder of ours");
+    std::fs::write(&file, &backup).expect("a writable folder");
 
-    let told = tell(&other, &format!("restore {}", file.display()));
+    let told = run_admin(&other, &format!("restore {}", file.display()));
 
-    assert_eq!(told.expect("it is a backup"), "Restored 3 settings\n");
+    assert_eq!(told.expect("a valid backup"), "Restored 3 settings\n");
     assert_eq!(shown(&other), shown(&one));
     assert_eq!(shown(&one)["values"].as_array().map(Vec::len), Some(2));
-    std::fs::write(&file, "{\"values\":[{}]}").expect("a folder of ours");
-    let refused = tell(&other, &format!("restore {}", file.display())).expect_err("a fault");
+    std::fs::write(&file, "{\"values\":[{}]}").expect("a writable folder");
+    let refused =
+        run_admin(&other, &format!("restore {}", file.display())).expect_err("bad backup");
     assert!(refused.contains("missing field"), "{refused}");
 }
 
 /// An alert works only if its metric is exported.
 #[test]
-fn all_that_alarms_and_dashboard_ask_for_is_told() {
+fn every_metric_of_the_alerts_and_the_dashboard_is_exported() {
     let cluster = Cluster::new();
     let alone = cluster
         .options(0)
@@ -311,6 +312,6 @@ fn all_that_alarms_and_dashboard_ask_for_is_told() {
         let parts = ["_bucket", "_sum", "_count"];
         let family = parts.iter().find_map(|part| name.strip_suffix(part));
         let family = format!("# TYPE {} ", family.unwrap_or(name));
-        assert!(told.contains(&family), "{name} is not told");
+        assert!(told.contains(&family), "{name} is not exported");
     }
 }

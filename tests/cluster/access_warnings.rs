@@ -52,7 +52,7 @@ fn a_command_warns_exactly_when_it_widens_or_narrows_access() {
             && page.contains("The registry is open"),
         "{page}"
     );
-    eventually("it is logged", || {
+    eventually("the warning is logged", || {
         node.log()
             .iter()
             .any(|line| line.contains("the last access key is gone"))
@@ -86,7 +86,7 @@ fn a_restore_warns_about_what_it_brings_back_and_only_about_that() {
         &backup,
         http::get(node.addresses.meta, "/api/operators").body,
     )
-    .expect("a file of ours");
+    .expect("a writable file");
     warnings(&node, "remove-key orders");
     let restore = |node: &Rollcall| {
         let restore = Cli::line("restore").arg(backup.path());

@@ -11,7 +11,7 @@ use super::{ALL, grpc_client, publish, send};
 const REMOTE: &str = "X-Forwarded-For: 10.0.0.9\r\n";
 
 #[test]
-fn where_clients_need_tls_no_other_port_serves_their_data_in_plaintext() {
+fn if_clients_need_tls_no_other_port_serves_their_data_in_plaintext() {
     let certificates = Certificates::new();
     for (setting, local_status) in [("tls.nacos", 403), ("tls.http", 403), ("tls.bolt", 200)] {
         let options = Options::cores(1).with_nacos().set(setting, "require");
@@ -72,7 +72,7 @@ fn a_service_list_shows_only_what_the_caller_may_use() {
         "/v1/services",
         "/nacos/v1/ns/service/list?pageNo=1&pageSize=9",
     );
-    eventually("both are listed", || {
+    eventually("both services are listed", || {
         send(&node, &wide, "GET", v1).json() == json!(["pay", "shop"])
     });
     let page = json!({"pageNo": 1, "pageSize": 9});

@@ -1,7 +1,7 @@
 //! Every port that requires client certificates rejects peers with no certificate, an invalid one,
 //! or a corrupted handshake.
 //!
-//! `ROLLCALL_STRANGERS=10000 cargo test --workspace --features process --test cluster strangers` sets the number of
+//! `ROLLCALL_STRANGERS=10000 cargo test --workspace --features process --test cluster client_certificates` sets the number of
 //! attempts per port.
 
 use std::io::{Read, Write};
@@ -26,17 +26,21 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, version};
 
 /// The default number of attempts per port.
-const FEW: u64 = 200;
+const ATTEMPTS: u64 = 200;
 
 /// A TLS client identity.
-struct Face {
+struct TlsIdentity {
     what: &'static str,
     /// The configurations for TLS 1.2 and TLS 1.3.
     configs: [Arc<ClientConfig>; 2],
 }
 
-impl Face {
-    fn new(what: &'static str, certificates: &Certificates, shown: Option<Shown>) -> Self {
+impl TlsIdentity {
+    fn new(
+        what: &'static str,
+        certificates: &Certificates,
+        presented: Option<CertifiedKey>,
+    ) -> Self {
         let mut roots = RootCertStore::empty();
         for authority in read(certificates, "nodes-ca") {
             roots.add(authority).expect("a certificate");
@@ -47,11 +51,11 @@ impl Face {
                 .with_protocol_versions(&[version])
                 .expect("a version");
             let builder = builder.with_root_certificates(roots.clone());
-            Arc::new(match &shown {
+            Arc::new(match &presented {
                 None => builder.with_no_client_auth(),
                 Some((certificate, key)) => builder
                     .with_client_auth_cert(certificate.clone(), key.clone_key())
-                    .expect("a pair"),
+                    .expect("a key pair"),
             })
         };
         Self {
@@ -61,26 +65,26 @@ impl Face {
     }
 
     /// Whether the port responds to its request when it comes from this identity.
-    fn is_heard(&self, version: usize, port: &Port, turned: Option<(usize, u8)>) -> bool {
+    fn is_served(&self, version: usize, port: &Port, bit_flip: Option<(usize, u8)>) -> bool {
         let name = ServerName::try_from("localhost").expect("a name");
         let tls = ClientConnection::new(Arc::clone(&self.configs[version]), name);
         let mut tls = tls.expect("a client");
-        let socket = TcpStream::connect(port.address).expect("it listens");
+        let socket = TcpStream::connect(port.address).expect("an open port");
         // A flipped bit in a length makes both sides wait for more, so use a short timeout.
-        let timeout = turned.map_or(10_000, |_| 100);
+        let timeout = bit_flip.map_or(10_000, |_| 100);
         socket
             .set_read_timeout(Some(Duration::from_millis(timeout)))
             .expect("a time");
-        let mut wire = Wire { socket, turned };
+        let mut wire = CorruptingSocket { socket, bit_flip };
         let mut stream = rustls::Stream::new(&mut tls, &mut wire);
-        let said = stream.write_all(&port.word);
+        let said = stream.write_all(&port.request);
         let heard = said.and_then(|()| stream.read(&mut [0; 1]));
         let _ = wire.socket.shutdown(Shutdown::Both);
         matches!(heard, Ok(1..))
     }
 }
 
-type Shown = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+type CertifiedKey = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
 fn read(certificates: &Certificates, name: &str) -> Vec<CertificateDer<'static>> {
     let file = certificates.file(&format!("{name}.pem"));
@@ -89,7 +93,7 @@ fn read(certificates: &Certificates, name: &str) -> Vec<CertificateDer<'static>>
 }
 
 /// Loads a certificate and key that `rollcall tls` generated.
-fn made(certificates: &Certificates, name: &str) -> Shown {
+fn load(certificates: &Certificates, name: &str) -> CertifiedKey {
     let key = PrivateKeyDer::from_pem_file(certificates.file(&format!("{name}.key")));
     (read(certificates, name), key.expect("a key"))
 }
@@ -99,10 +103,10 @@ fn signed(
     certificates: &Certificates,
     authority: &str,
     change: impl FnOnce(&mut CertificateParams),
-) -> Shown {
+) -> CertifiedKey {
     let text = |end| std::fs::read_to_string(certificates.file(&format!("{authority}.{end}")));
     let key = KeyPair::from_pem(&text("key").expect("a file")).expect("a key");
-    let issuer = Issuer::from_ca_cert_pem(&text("pem").expect("a file"), key).expect("a pair");
+    let issuer = Issuer::from_ca_cert_pem(&text("pem").expect("a file"), key).expect("a key pair");
     let names = ["localhost".to_owned(), "*.tests".to_owned()];
     let mut params = CertificateParams::new(names).expect("names");
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -114,25 +118,25 @@ fn signed(
 }
 
 /// A socket that can flip one bit of the data that it sends.
-struct Wire {
+struct CorruptingSocket {
     socket: TcpStream,
-    turned: Option<(usize, u8)>,
+    bit_flip: Option<(usize, u8)>,
 }
 
-impl Read for Wire {
+impl Read for CorruptingSocket {
     fn read(&mut self, room: &mut [u8]) -> std::io::Result<usize> {
         self.socket.read(room)
     }
 }
 
-impl Write for Wire {
+impl Write for CorruptingSocket {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let mut bytes = bytes.to_vec();
-        if let Some((at, bit)) = &mut self.turned {
+        if let Some((at, bit)) = &mut self.bit_flip {
             match bytes.get_mut(*at) {
                 Some(byte) => {
                     *byte ^= 1 << *bit;
-                    self.turned = None;
+                    self.bit_flip = None;
                 }
                 None => *at -= bytes.len(),
             }
@@ -150,7 +154,7 @@ impl Write for Wire {
 struct Port {
     what: &'static str,
     address: SocketAddr,
-    word: Vec<u8>,
+    request: Vec<u8>,
     /// The authority whose certificates the port accepts.
     authority: &'static str,
 }
@@ -160,10 +164,10 @@ fn ports(node: &Rollcall, links: SocketAddr) -> Vec<Port> {
     let settings = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
     let nacos = node.nacos();
     let grpc = SocketAddr::new(nacos.ip(), nacos.port() + 1_000);
-    let port = |what, address, word, authority| Port {
+    let port = |what, address, request, authority| Port {
         what,
         address,
-        word,
+        request,
         authority,
     };
     vec![
@@ -205,14 +209,14 @@ fn hello() -> Vec<u8> {
         highest_stamp: 0,
         wall_ms: 0,
     };
-    let mut word = Vec::new();
-    Handshake::dial(hello, None, [9; 32], &mut word);
-    word
+    let mut request = Vec::new();
+    Handshake::dial(hello, None, [9; 32], &mut request);
+    request
 }
 
 /// The identities that a port which trusts `authority` must reject.
-fn strangers(certificates: &Certificates, authority: &str) -> Vec<Face> {
-    let face = |what, shown| Face::new(what, certificates, Some(shown));
+fn invalid_peers(certificates: &Certificates, authority: &str) -> Vec<TlsIdentity> {
+    let invalid = |what, presented| TlsIdentity::new(what, certificates, Some(presented));
     let another = Certificates::new();
     let of_the_others = match authority {
         "nodes-ca" => "client",
@@ -223,22 +227,22 @@ fn strangers(certificates: &Certificates, authority: &str) -> Vec<Face> {
     let to_serve = |params: &mut CertificateParams| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     };
-    let mut strangers = vec![
-        Face::new("nobody", certificates, None),
-        face("another authority", made(&another, "operator")),
-        face("other side", made(certificates, of_the_others)),
-        face("over", signed(certificates, authority, long_ago)),
-        face("not yet", signed(certificates, authority, far_ahead)),
-        face("for a server", signed(certificates, authority, to_serve)),
+    let mut invalid_peers = vec![
+        TlsIdentity::new("nobody", certificates, None),
+        invalid("another authority", load(&another, "operator")),
+        invalid("other side", load(certificates, of_the_others)),
+        invalid("over", signed(certificates, authority, long_ago)),
+        invalid("not yet", signed(certificates, authority, far_ahead)),
+        invalid("for a server", signed(certificates, authority, to_serve)),
     ];
     if authority == "clients-ca" {
-        strangers.push(face("revoked", made(certificates, "lost")));
+        invalid_peers.push(invalid("revoked", load(certificates, "lost")));
     }
-    strangers
+    invalid_peers
 }
 
 #[test]
-fn nobody_is_heard_without_a_certificate_that_counts() {
+fn every_port_rejects_peers_without_a_valid_certificate() {
     let certificates = Certificates::new();
     let links = free_port(Ipv4Addr::new(127, 0, 0, 2));
     let options = Options::cores(1).with_nacos();
@@ -252,38 +256,42 @@ fn nobody_is_heard_without_a_certificate_that_counts() {
         .set("cluster.listen", links);
     let node = Rollcall::with(options);
     certificates.run_tls("sign", &["lost"]);
-    let lost = Face::new("lost", &certificates, Some(made(&certificates, "lost")));
+    let lost = TlsIdentity::new("lost", &certificates, Some(load(&certificates, "lost")));
     let ports = ports(&node, links);
-    assert!(lost.is_heard(1, &ports[0], None));
+    assert!(lost.is_served(1, &ports[0], None));
     certificates.run_tls("revoke", &["lost"]);
     signal(node.pid(), "HUP");
-    rollcall_tests::eventually("it is revoked", || !lost.is_heard(1, &ports[0], None));
+    rollcall_tests::eventually("the revocation applies", || {
+        !lost.is_served(1, &ports[0], None)
+    });
 
     let asked = std::env::var("ROLLCALL_STRANGERS").ok();
-    let count = asked.and_then(|count| count.parse().ok()).unwrap_or(FEW);
+    let count = asked
+        .and_then(|count| count.parse().ok())
+        .unwrap_or(ATTEMPTS);
     std::thread::scope(|scope| {
         for port in &ports {
-            scope.spawn(|| turns_away(port, &certificates, count));
+            scope.spawn(|| assert_rejects(port, &certificates, count));
         }
     });
 }
 
-fn turns_away(port: &Port, certificates: &Certificates, count: u64) {
+fn assert_rejects(port: &Port, certificates: &Certificates, count: u64) {
     let known = match port.authority {
         "nodes-ca" => "node",
         _ => "client",
     };
-    let known = Face::new(known, certificates, Some(made(certificates, known)));
-    let strangers = strangers(certificates, port.authority);
+    let known = TlsIdentity::new(known, certificates, Some(load(certificates, known)));
+    let invalid_peers = invalid_peers(certificates, port.authority);
     for seed in 0..count {
         let mut random = SmallRng::seed_from_u64(seed);
-        let stranger = &strangers[random.gen_range(0..strangers.len())];
-        let is_turned = random.gen_bool(0.3);
-        let turned = is_turned.then(|| (random.gen_range(0..1_500), random.gen_range(0..8)));
+        let peer = &invalid_peers[random.gen_range(0..invalid_peers.len())];
+        let is_corrupted = random.gen_bool(0.3);
+        let bit_flip = is_corrupted.then(|| (random.gen_range(0..1_500), random.gen_range(0..8)));
         let version = random.gen_range(0..2);
-        let is_heard = stranger.is_heard(version, port, turned);
-        let (what, who) = (port.what, stranger.what);
-        assert!(!is_heard, "{what} lets in {who}: seed {seed}");
+        let is_served = peer.is_served(version, port, bit_flip);
+        let (what, who) = (port.what, peer.what);
+        assert!(!is_served, "{what} accepted {who}: seed {seed}");
     }
-    assert!(known.is_heard(1, port, None), "{}", port.what);
+    assert!(known.is_served(1, port, None), "{}", port.what);
 }

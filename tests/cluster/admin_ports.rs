@@ -24,7 +24,7 @@ fn get_with(server: SocketAddr, path: &str, headers: &str) -> Reply {
 
 /// Opens a connection that stays idle, either after one request or without sending anything.
 fn hold(server: SocketAddr, is_mute: bool) -> TcpStream {
-    let mut stream = TcpStream::connect(server).expect("the port takes connections");
+    let mut stream = TcpStream::connect(server).expect("an open port");
     if !is_mute {
         let asked = b"GET /api/servers/alive HTTP/1.1\r\nHost: localhost\r\n\r\n";
         stream.write_all(asked).expect("an open connection");
@@ -45,11 +45,11 @@ fn cancels(client: &mut RawClient) -> bool {
 /// Waits for the audit log line of the `number`th admin change and returns it.
 fn change(node: &Rollcall, number: usize) -> Json {
     let lines = || node.logged("admin change");
-    eventually("the change is written down", || lines().len() >= number);
+    eventually("the change is audited", || lines().len() >= number);
     lines().remove(number - 1)
 }
 
-fn newcomers_are_answered_beside_held_connections(cores: usize) {
+fn new_requests_are_served_while_many_connections_are_held_open(cores: usize) {
     let node = Rollcall::start(cores);
     let session = node.addresses.session;
 
@@ -68,9 +68,9 @@ fn newcomers_are_answered_beside_held_connections(cores: usize) {
         assert_eq!(get(session, path).status, 200, "{path}");
     }
 }
-on_one_and_two_cores!(newcomers_are_answered_beside_held_connections);
+on_one_and_two_cores!(new_requests_are_served_while_many_connections_are_held_open);
 
-fn a_token_is_needed_from_this_host_too(cores: usize) {
+fn a_token_is_required_on_loopback_too(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).set("admin.token", TOKEN));
     let (meta, path) = (node.addresses.meta, "/stopPushDataSwitch/open");
 
@@ -81,7 +81,7 @@ fn a_token_is_needed_from_this_host_too(cores: usize) {
         "{without:?}"
     );
     assert_eq!(get(meta, "/digest/pushSwitch").json()["pushSwitch"], "open");
-    assert!(!cancels(&mut node.client()), "nor over Bolt");
+    assert!(!cancels(&mut node.client()), "Bolt needs the token too");
     assert_eq!(
         get_with(meta, path, &format!("Authorization: Bearer {TOKEN}\r\n")).status,
         200
@@ -91,9 +91,9 @@ fn a_token_is_needed_from_this_host_too(cores: usize) {
         "closed"
     );
 }
-on_one_and_two_cores!(a_token_is_needed_from_this_host_too);
+on_one_and_two_cores!(a_token_is_required_on_loopback_too);
 
-fn loopback_may_be_trusted_beside_a_token(cores: usize) {
+fn trust_loopback_exempts_local_requests_from_the_token(cores: usize) {
     let node = Rollcall::with(
         Options::cores(cores)
             .set("admin.token", TOKEN)
@@ -106,9 +106,9 @@ fn loopback_may_be_trusted_beside_a_token(cores: usize) {
     );
     assert!(cancels(&mut node.client()));
 }
-on_one_and_two_cores!(loopback_may_be_trusted_beside_a_token);
+on_one_and_two_cores!(trust_loopback_exempts_local_requests_from_the_token);
 
-fn a_web_page_learns_and_changes_nothing(cores: usize) {
+fn a_web_page_can_neither_read_nor_change_settings(cores: usize) {
     let node = Rollcall::start(cores);
     let meta = node.addresses.meta;
 
@@ -137,7 +137,7 @@ fn a_web_page_learns_and_changes_nothing(cores: usize) {
             "{reply:?}"
         );
     }
-    eventually("each refusal has its line", || {
+    eventually("each refusal is logged", || {
         node.logged("HTTP request refused").len() >= 3
     });
     let whys: Vec<_> = node
@@ -147,9 +147,9 @@ fn a_web_page_learns_and_changes_nothing(cores: usize) {
         .collect();
     assert!(whys[0] != whys[1] && whys[1] == whys[2], "{whys:?}");
 }
-on_one_and_two_cores!(a_web_page_learns_and_changes_nothing);
+on_one_and_two_cores!(a_web_page_can_neither_read_nor_change_settings);
 
-fn a_change_is_written_down_with_whom_it_met(cores: usize) {
+fn an_admin_change_is_audited_with_its_outcome_and_match_count(cores: usize) {
     let node = Rollcall::start(cores);
     let mut client = node.client();
     client.register_ok(&Registration::new("audited", "p").publish(Some(&["value".into()])));
@@ -188,4 +188,4 @@ fn a_change_is_written_down_with_whom_it_met(cores: usize) {
     assert_eq!(line["applied"], false, "{line}");
     assert!(line["why"].is_string(), "{line}");
 }
-on_one_and_two_cores!(a_change_is_written_down_with_whom_it_met);
+on_one_and_two_cores!(an_admin_change_is_audited_with_its_outcome_and_match_count);

@@ -19,7 +19,7 @@ const FROZEN_MS_MAX: u64 = 4_000;
 const QUIET_MS_MAX: u64 = 4_000;
 
 #[test]
-fn whatever_happens_to_a_node_no_list_is_shorter_or_older() {
+fn no_list_is_shorter_or_older_while_nodes_are_killed_frozen_and_stopped() {
     let seed = Random::seed();
     println!("ROLLCALL_CRASH_SEED={seed}");
     let mut random = Random::new(seed);
@@ -43,7 +43,7 @@ fn whatever_happens_to_a_node_no_list_is_shorter_or_older() {
         let node = usize::try_from(random.below(3)).expect("one of three");
         let kind = (random.below(3) + fault) % 3;
         println!("{:?}: fault {kind} of node {node}", began.elapsed());
-        strike(&mut nodes[node], kind, &workload, &mut random);
+        inject_fault(&mut nodes[node], kind, &workload, &mut random);
         if fault % 2 == 1 {
             // Kill all nodes before the cluster has recovered from the fault.
             workload.run_for(Duration::from_millis(random.below(QUIET_MS_MAX)));
@@ -60,11 +60,11 @@ fn whatever_happens_to_a_node_no_list_is_shorter_or_older() {
     println!("{:?}; lists checked: {lists:?}", began.elapsed());
     assert!(
         lists.iter().all(|lists| *lists > 2 * SERVICES),
-        "too little happened: {lists:?}"
+        "too few lists checked: {lists:?}"
     );
 }
 
-fn strike(node: &mut Rollcall, kind: u64, workload: &Workload, random: &mut Random) {
+fn inject_fault(node: &mut Rollcall, kind: u64, workload: &Workload, random: &mut Random) {
     match kind {
         0 => {
             node.kill_now();

@@ -75,7 +75,12 @@ fn wait_until_served(nodes: &[Rollcall], strings: &[&str]) {
 
 /// Applies a fault to the node `lost` and later removes it. Asserts that every change reaches the
 /// reachable subscribers and that no list is shorter.
-fn nobody_notices(site: &Site, lost: usize, happens: impl Fn(&Network), ends: impl Fn(&Network)) {
+fn assert_others_unaffected(
+    site: &Site,
+    lost: usize,
+    happens: impl Fn(&Network),
+    ends: impl Fn(&Network),
+) {
     let near: Vec<_> = (0..3).filter(|&node| node != lost).collect();
     // Use new names in each round, because registrations that were removed in an earlier round
     // cannot be published again.
@@ -110,16 +115,16 @@ fn nobody_notices(site: &Site, lost: usize, happens: impl Fn(&Network), ends: im
 }
 
 #[test]
-fn whoever_is_unplugged_is_missed_by_nobody_else() {
+fn an_unplugged_node_does_not_affect_the_clients_of_other_nodes() {
     let site = Site::new();
     for lost in 0..3 {
         let unplug = |network: &Network| network.unplug(lost);
-        nobody_notices(&site, lost, unplug, |network| network.plug(lost));
+        assert_others_unaffected(&site, lost, unplug, |network| network.plug(lost));
     }
 }
 
 #[test]
-fn whoever_hears_and_is_not_heard_is_missed_by_nobody_else() {
+fn a_node_that_cannot_send_does_not_affect_the_clients_of_other_nodes() {
     let site = Site::new();
     for lost in 0..3 {
         let others = [(lost + 1) % 3, (lost + 2) % 3];
@@ -129,18 +134,13 @@ fn whoever_hears_and_is_not_heard_is_missed_by_nobody_else() {
                 .iter()
                 .for_each(|&other| network.restore(lost, other))
         };
-        nobody_notices(&site, lost, deafen, mend);
+        assert_others_unaffected(&site, lost, deafen, mend);
     }
 }
 
 /// Applies a fault while all publishers keep changing all services. Asserts that the latest values
 /// arrive after the fault ends and that no list in between is shorter.
-fn all_is_told_at_last(
-    site: &Site,
-    time: &str,
-    happens: impl Fn(&Network),
-    ends: impl Fn(&Network),
-) {
+fn assert_catches_up(site: &Site, time: &str, happens: impl Fn(&Network), ends: impl Fn(&Network)) {
     let names = ["first", "second", "third"].map(|who| format!("{who} {time}"));
     let publishers = site.nodes.iter().zip(&names);
     let mut publishers: Vec<_> = publishers
@@ -172,17 +172,17 @@ fn all_is_told_at_last(
 }
 
 #[test]
-fn two_that_do_not_hear_each_other_catch_up_when_they_do() {
+fn two_nodes_catch_up_after_a_one_way_partition() {
     let site = Site::new();
     for (from, to) in [(0, 1), (1, 2), (2, 0)] {
         let cut = |network: &Network| network.cut(from, to);
         let time = format!("while {from} is not heard");
-        all_is_told_at_last(&site, &time, cut, |network| network.restore(from, to));
+        assert_catches_up(&site, &time, cut, |network| network.restore(from, to));
     }
 }
 
 #[test]
-fn two_whose_wire_is_cut_speak_through_the_third() {
+fn two_partitioned_nodes_relay_through_the_third() {
     let site = Site::new();
     let names = ["first", "second", "third"];
     let publishers = site.nodes.iter().zip(names);
@@ -226,7 +226,9 @@ fn a_cut_is_found_by_probing(site: &Site, cuts: &[(usize, usize)]) {
 
     assert_all_receive(&mut watching, &["relayed"]);
     for node in &site.nodes[1..] {
-        eventually("the cut is found", || !node.logged(PATH_CUT).is_empty());
+        eventually("the partition is detected", || {
+            !node.logged(PATH_CUT).is_empty()
+        });
         eventually("the third node relays", || {
             relays(node).contains(&"n0".to_owned())
         });
@@ -274,7 +276,7 @@ fn relays(node: &Rollcall) -> Vec<String> {
 }
 
 #[test]
-fn packets_that_are_lost_late_or_doubled_shorten_no_list() {
+fn lost_delayed_or_duplicated_packets_shorten_no_list() {
     let site = Site::new();
     let bad = PacketFaults {
         lost_per_mille: 20,
@@ -282,7 +284,7 @@ fn packets_that_are_lost_late_or_doubled_shorten_no_list() {
         delay_max: Duration::from_millis(20),
     };
     let storm = |network: &Network| network.set_faults(bad);
-    all_is_told_at_last(&site, "in a storm", storm, |network| {
+    assert_catches_up(&site, "in a storm", storm, |network| {
         network.set_faults(PacketFaults::default());
     });
 }

@@ -63,13 +63,13 @@ impl Observer {
     }
 
     /// Asserts that no further list has arrived.
-    fn hears_nothing(&mut self) {
+    fn assert_no_push(&mut self) {
         self.client.heartbeat();
         assert_eq!(self.client.take_received_lists(), []);
     }
 }
 
-fn each_center_is_shown_and_one_that_is_lost_stays_as_it_was(cores: usize) {
+fn every_data_center_is_listed_and_an_unreachable_one_keeps_its_last_list(cores: usize) {
     let [east, mut west, south] = ["east", "west", "south"].map(|name| center(name, cores));
     name(&east, "west", &[west.addresses.bolt]);
     let mut subscriber = Observer::at(&east);
@@ -84,24 +84,24 @@ fn each_center_is_shown_and_one_that_is_lost_stays_as_it_was(cores: usize) {
     west.kill();
 
     let health = || http::get(east.addresses.meta, "/readyz").body;
-    eventually("the node says which center it does not reach", || {
+    eventually("the unreachable data center is reported", || {
         health().contains("data center west")
     });
     let _one_more = publish(&south, "more in south");
     subscriber.sees("south", &["in south", "more in south"]);
     // An unreachable data center causes no push.
-    subscriber.hears_nothing();
+    subscriber.assert_no_push();
 
     west.restart();
     let _again = publish(&west, "in west again");
     // The restored publisher stays listed, here too, while `west` waits for its client to
     // reconnect.
     subscriber.sees("west", &["in west", "in west again"]);
-    eventually("all is well again", || health() == "ok");
+    eventually("the node is healthy again", || health() == "ok");
 }
-on_one_and_two_cores!(each_center_is_shown_and_one_that_is_lost_stays_as_it_was);
+on_one_and_two_cores!(every_data_center_is_listed_and_an_unreachable_one_keeps_its_last_list);
 
-fn whoever_looks_no_further_sees_its_own_center_and_a_center_can_be_taken_back(cores: usize) {
+fn a_local_scope_hides_other_data_centers_and_a_removed_one_is_not_pushed(cores: usize) {
     let [east, west] = ["east", "west"].map(|name| center(name, cores));
     name(&east, "west", &[west.addresses.bolt]);
     let _there = publish(&west, "in west");
@@ -118,22 +118,22 @@ fn whoever_looks_no_further_sees_its_own_center_and_a_center_can_be_taken_back(c
     let _here = publish(&east, "in east");
     subscriber.sees("east", &["in east"]);
     assert_eq!(near.list_of(&["in east"]).segment, "east");
-    subscriber.hears_nothing();
-    eventually("it is no client there any more", || !has_east(&west));
+    subscriber.assert_no_push();
+    eventually("east disconnects from west", || !has_east(&west));
 }
-on_one_and_two_cores!(whoever_looks_no_further_sees_its_own_center_and_a_center_can_be_taken_back);
+on_one_and_two_cores!(a_local_scope_hides_other_data_centers_and_a_removed_one_is_not_pushed);
 
 /// Writes a bundle of one data center's certificate file and the other's node authority.
 fn bundle(own: &Certificates, name: &str, other: &Certificates) -> String {
     let read = |from: &Certificates, name| std::fs::read_to_string(from.file(name));
     let text = [read(own, name), read(other, "nodes-ca.pem")].map(|it| it.expect("a file"));
     let file = own.file(&format!("both-{name}"));
-    std::fs::write(&file, text.concat()).expect("a folder of ours");
+    std::fs::write(&file, text.concat()).expect("a writable folder");
     file.display().to_string()
 }
 
 #[test]
-fn a_center_that_lets_in_whom_it_knows_is_followed_with_tls() {
+fn a_data_center_that_requires_certificates_is_followed_over_tls() {
     let [of_east, of_west] = ["east", "west"].map(Certificates::of);
     let options = |name| Options::cores(1).with_nacos().set("node.data_center", name);
     let east = of_east.with_peer_tls("node", options("east"));
@@ -159,8 +159,7 @@ fn a_center_that_lets_in_whom_it_knows_is_followed_with_tls() {
 }
 
 #[test]
-fn a_center_of_the_configuration_is_followed_wherever_its_servers_go_until_operators_take_it_back()
-{
+fn a_configured_data_center_is_followed_through_a_failover_until_it_is_removed() {
     let west = Cluster::new().set("node.data_center", "west");
     let mut nodes = west.start_all();
     let tells = nodes[0].addresses.session;
@@ -168,10 +167,10 @@ fn a_center_of_the_configuration_is_followed_wherever_its_servers_go_until_opera
     let mut east =
         Rollcall::with(options.set("cluster.data_centers", format!("west=http://{tells}")));
     let mut subscriber = Observer::at(&east);
-    eventually("a server takes the other center", || {
+    eventually("east connects to a node of west", || {
         nodes.iter().any(has_east)
     });
-    let taken = nodes.iter().position(has_east).expect("it is there");
+    let taken = nodes.iter().position(has_east).expect("a connected node");
     let other = (taken + 1) % nodes.len();
     let _there = publish(&nodes[other], "in west");
     subscriber.sees("west", &["in west"]);
@@ -190,7 +189,7 @@ fn a_center_of_the_configuration_is_followed_wherever_its_servers_go_until_opera
 }
 
 #[test]
-fn another_server_of_a_center_takes_the_place_of_one_that_dies() {
+fn a_remote_data_center_is_followed_through_the_kill_of_a_server() {
     let west = Cluster::new().set("node.data_center", "west");
     // A cluster that reports itself ready survives the loss of a node.
     let mut nodes = west.start_unsettled(|_, options| options);
@@ -198,10 +197,10 @@ fn another_server_of_a_center_takes_the_place_of_one_that_dies() {
     let servers: Vec<_> = nodes.iter().map(|node| node.addresses.bolt).collect();
     name(&east, "west", &servers);
     let mut subscriber = Observer::at(&east);
-    eventually("a server takes the other center", || {
+    eventually("east connects to a node of west", || {
         nodes.iter().any(has_east)
     });
-    let taken = nodes.iter().position(has_east).expect("it is there");
+    let taken = nodes.iter().position(has_east).expect("a connected node");
     let other = (taken + 1) % nodes.len();
     let _there = publish(&nodes[other], "in west");
     subscriber.sees("west", &["in west"]);

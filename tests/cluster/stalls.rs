@@ -28,7 +28,7 @@ fn publishes(client: &mut RawClient, number: usize) {
     client.send(&registration.publish(Some(&[value(number).as_str().into()])));
 }
 
-fn a_stop_makes_no_list_shorter(cores: usize) {
+fn a_process_pause_removes_no_live_publisher(cores: usize) {
     let options = Options::cores(cores).set("session.idle_close_ms", 4_000);
     let node = Rollcall::with(options.set("session.grace_ms", 3_000));
     let mut observer = node.client();
@@ -69,8 +69,10 @@ fn a_stop_makes_no_list_shorter(cores: usize) {
         listed.len() == all.len()
     });
     let told = "event loop stalled; draining pending input and resetting idle timers";
-    eventually("every core says so", || node.logged(told).len() == cores);
+    eventually("every core logs the stall", || {
+        node.logged(told).len() == cores
+    });
     assert!(node.metric("rollcall_standstills_total") >= 1);
     assert!(node.metric("rollcall_standstill_milliseconds_total") >= 4_000);
 }
-on_one_and_two_cores!(a_stop_makes_no_list_shorter);
+on_one_and_two_cores!(a_process_pause_removes_no_live_publisher);

@@ -19,7 +19,7 @@ fn other_core(core: usize, cores: usize) -> usize {
     (core + 1) % cores
 }
 
-fn the_end_of_a_connection_removes_everything_it_owned(cores: usize) {
+fn closing_a_connection_removes_all_its_publishers(cores: usize) {
     let node = Rollcall::start(cores);
     let mut observers: Vec<_> = (0..20)
         .map(|number| observer_of(&node, &format!("owned {number}")))
@@ -40,7 +40,7 @@ fn the_end_of_a_connection_removes_everything_it_owned(cores: usize) {
         assert!(observer.list().zones.is_empty());
     }
 }
-on_one_and_two_cores!(the_end_of_a_connection_removes_everything_it_owned);
+on_one_and_two_cores!(closing_a_connection_removes_all_its_publishers);
 
 fn a_reconnect_is_not_removed_by_the_late_close_of_its_old_connection(cores: usize) {
     let node = Rollcall::start(cores);
@@ -108,7 +108,7 @@ fn an_unregister_over_the_new_connection_is_not_undone_by_the_old(cores: usize) 
 }
 on_one_and_two_cores!(an_unregister_over_the_new_connection_is_not_undone_by_the_old);
 
-fn an_operator_takes_a_client_off_at_once_and_its_connection_stays_useful(cores: usize) {
+fn client_off_removes_publishers_and_leaves_the_connection_usable(cores: usize) {
     let node = Rollcall::start(cores);
     let mut observer = observer_of(&node, "off");
     let mut client = node.client();
@@ -128,4 +128,4 @@ fn an_operator_takes_a_client_off_at_once_and_its_connection_stays_useful(cores:
     publish(&mut client, &service.version(2), &["value again"]);
     observer.list_of(&["value again"]);
 }
-on_one_and_two_cores!(an_operator_takes_a_client_off_at_once_and_its_connection_stays_useful);
+on_one_and_two_cores!(client_off_removes_publishers_and_leaves_the_connection_usable);

@@ -34,7 +34,7 @@ fn http_clients_and_raw_bolt_clients_see_each_other(cores: usize) {
 }
 on_one_and_two_cores!(http_clients_and_raw_bolt_clients_see_each_other);
 
-fn who_says_no_more_that_it_lives_is_gone_when_its_time_is_over(cores: usize) {
+fn a_provider_is_removed_when_its_ttl_expires(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).with_nacos());
     let mut stream = SseStream::subscribe(node.nacos(), SHOP);
     stream.next();
@@ -48,14 +48,14 @@ fn who_says_no_more_that_it_lives_is_gone_when_its_time_is_over(cores: usize) {
     assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=0").status, 400);
     assert_eq!(put(node.nacos(), "a/b", "").status, 404);
 }
-on_one_and_two_cores!(who_says_no_more_that_it_lives_is_gone_when_its_time_is_over);
+on_one_and_two_cores!(a_provider_is_removed_when_its_ttl_expires);
 
 fn rollcall(node: &Rollcall, words: &[&str]) -> Command {
     Cli::new(words).at(node.nacos()).command()
 }
 
 #[test]
-fn a_shell_provides_a_service_for_as_long_as_its_command_runs_and_sees_who_does() {
+fn publish_registers_while_its_command_runs_and_other_commands_show_the_provider() {
     let node = Rollcall::with(Options::cores(1).with_nacos());
     let mut watch = rollcall(&node, &["subscribe", "shop"]);
     let mut watch = watch.stdout(Stdio::piped()).spawn().expect("it runs");
@@ -83,7 +83,7 @@ fn a_shell_provides_a_service_for_as_long_as_its_command_runs_and_sees_who_does(
     assert!(does_what.contains("shop (DEFAULT_GROUP)"), "{does_what}");
 
     drop(provide.stdin.take());
-    assert_eq!(provide.wait().expect("it ends").code(), Some(3));
+    assert_eq!(provide.wait().expect("it exits").code(), Some(3));
     assert_eq!(said.next().as_deref(), Some("- 10.0.0.1:80"));
 
     // Without `--while`, the provider stays registered until the command gets a signal.
@@ -91,14 +91,14 @@ fn a_shell_provides_a_service_for_as_long_as_its_command_runs_and_sees_who_does(
     let mut provide = provide.spawn().expect("it runs");
     assert_eq!(said.next().as_deref(), Some("+ 10.0.0.2:80"));
     signal(provide.id(), "TERM");
-    assert_eq!(provide.wait().expect("it ends").code(), Some(0));
+    assert_eq!(provide.wait().expect("it exits").code(), Some(0));
     assert_eq!(said.next().as_deref(), Some("- 10.0.0.2:80"));
     watch.kill().expect("it runs");
-    watch.wait().expect("it ends");
+    watch.wait().expect("it exits");
 }
 
 #[test]
-fn commands_of_a_shell_outlast_a_restart_of_their_node() {
+fn shell_commands_survive_a_restart_of_their_node() {
     let mut node = Rollcall::with(Options::cores(1).with_nacos());
     let mut watch = rollcall(&node, &["subscribe", "shop"]);
     let mut watch = watch.stdout(Stdio::piped()).spawn().expect("it runs");
@@ -117,20 +117,20 @@ fn commands_of_a_shell_outlast_a_restart_of_their_node() {
         .take()
         .expect("piped")
         .write_all(b"end\n")
-        .expect("it reads");
-    assert_eq!(provide.wait().expect("it ends").code(), Some(0));
+        .expect("a write");
+    assert_eq!(provide.wait().expect("it exits").code(), Some(0));
 
     node.restart();
-    eventually("it serves", || {
+    eventually("the node serves", || {
         put(node.nacos(), "10.0.0.2:80", "ttl=600").status == 200
     });
     assert!(said.any(|line| line == "+ 10.0.0.2:80"));
     watch.kill().expect("it runs");
-    watch.wait().expect("it ends");
+    watch.wait().expect("it exits");
 }
 
 #[test]
-fn a_demonstration_shows_who_comes_and_ends_when_it_is_told_to() {
+fn the_demo_prints_new_providers_and_exits_on_sigint() {
     cpu::claim();
     // The demo uses the default ports.
     let at = own_ip(1).to_string();
@@ -152,17 +152,17 @@ fn a_demonstration_shows_who_comes_and_ends_when_it_is_told_to() {
     assert!(seen.is_some_and(|line| line.contains("+ 127.0.0.1:")));
 
     signal(demo.id(), "INT");
-    assert_eq!(demo.wait().expect("it ends").code(), Some(0));
+    assert_eq!(demo.wait().expect("it exits").code(), Some(0));
 }
 
 #[test]
-fn what_is_said_to_one_node_of_a_cluster_is_read_at_another() {
+fn a_provider_registered_on_one_node_is_streamed_by_another() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all_with_nacos();
     let mut stream = SseStream::subscribe(nodes[1].nacos(), SHOP);
     stream.next();
 
-    eventually("a node takes it", || {
+    eventually("the provider is accepted", || {
         put(nodes[0].nacos(), "10.0.0.1:80", "").status == 200
     });
 

@@ -14,7 +14,7 @@ fn put(node: SocketAddr, provider: &str, more: &str) -> http::Reply {
     http::request(node, "PUT", &format!("{SHOP}/{provider}?{more}"), None)
 }
 
-fn whoever_speaks_http_is_listed_and_told_like_anybody_else(cores: usize) {
+fn http_clients_and_a_java_client_see_each_others_changes(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).with_nacos());
     let (at, too) = (node.nacos(), node.addresses.session);
     let mut client = SimClient::connected_to(ClientKind::Java("6.5.6"), &node);
@@ -54,7 +54,7 @@ fn whoever_speaks_http_is_listed_and_told_like_anybody_else(cores: usize) {
     assert_eq!(put(at, "10.0.0.3:80", "").status, 200);
     assert_eq!(again.next(), ["10.0.0.2:80?version=1", "10.0.0.3:80"]);
 }
-on_one_and_two_cores!(whoever_speaks_http_is_listed_and_told_like_anybody_else);
+on_one_and_two_cores!(http_clients_and_a_java_client_see_each_others_changes);
 
 /// The Nacos port is off here, so the session port serves both APIs, from different executors.
 fn one_connection_asks_for_services_and_for_servers_in_turn(cores: usize) {

@@ -12,7 +12,7 @@ use rollcall_tests::{Cluster, Rollcall, eventually, http};
 
 /// Asserts that this node reports both publishers and both subscribers of each service, whichever
 /// nodes they are connected to.
-fn tells_of_the_whole_cluster(node: &Rollcall) {
+fn assert_digests_cover_the_cluster(node: &Rollcall) {
     for service in services() {
         let parts = format!("dataId={service}&instanceId=DEFAULT_INSTANCE_ID&group=DEFAULT_GROUP");
         let path = format!("/digest/datum/query?{parts}");
@@ -31,7 +31,7 @@ fn tells_of_the_whole_cluster(node: &Rollcall) {
 }
 
 #[test]
-fn what_is_published_at_any_node_is_listed_at_all() {
+fn a_publisher_on_any_node_is_listed_on_all_nodes() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all();
     let mut first = publisher(&nodes[0], "first");
@@ -53,7 +53,7 @@ fn what_is_published_at_any_node_is_listed_at_all() {
 }
 
 #[test]
-fn a_killed_owner_is_followed_by_its_copies_and_nobody_is_shown_less() {
+fn replicas_take_over_from_a_killed_owner_and_no_list_shrinks() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     let mut first = publisher(&nodes[0], "first");
@@ -74,7 +74,7 @@ fn a_killed_owner_is_followed_by_its_copies_and_nobody_is_shown_less() {
 }
 
 #[test]
-fn a_node_that_stood_still_keeps_its_clients_and_shows_what_it_missed() {
+fn a_stalled_node_keeps_its_clients_and_catches_up() {
     let cluster = Cluster::new();
     let nodes = cluster.start_all();
     let mut first = publisher(&nodes[0], "first");
@@ -85,7 +85,9 @@ fn a_node_that_stood_still_keeps_its_clients_and_shows_what_it_missed() {
     freeze(nodes[2].pid());
     let served = |node: &Rollcall| http::get(node.addresses.session, "/api/servers/query").body;
     let frozen = nodes[2].addresses.bolt.to_string();
-    eventually("it is missed", || !served(&nodes[0]).contains(&frozen));
+    eventually("the frozen node is unlisted", || {
+        !served(&nodes[0]).contains(&frozen)
+    });
     first.publish_all(&services(), "first", 2, "meanwhile");
     assert_all_receive(&mut watching[..2], &["meanwhile", "second"]);
     signal(nodes[2].pid(), "CONT");
@@ -97,7 +99,7 @@ fn a_node_that_stood_still_keeps_its_clients_and_shows_what_it_missed() {
 }
 
 #[test]
-fn nodes_that_were_all_killed_show_nobody_less_in_whatever_order_they_are_back() {
+fn no_list_shrinks_after_all_nodes_are_killed_and_restart_in_any_order() {
     for order in [[0, 1, 2], [2, 0, 1]] {
         let cluster = Cluster::new();
         let mut nodes = cluster.start_all();
@@ -130,7 +132,7 @@ fn nodes_that_were_all_killed_show_nobody_less_in_whatever_order_they_are_back()
 /// For services that have not changed, a restarted node receives snapshots of the very versions
 /// that it already has.
 #[test]
-fn what_a_node_was_given_twice_is_there_after_all_were_killed() {
+fn lists_that_a_replica_received_twice_survive_the_kill_of_all_nodes() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     let quiet = publisher(&nodes[0], "quiet");
@@ -150,18 +152,18 @@ fn what_a_node_was_given_twice_is_there_after_all_were_killed() {
 }
 
 #[test]
-fn nodes_that_have_one_role_each_show_one_truth() {
+fn single_role_nodes_serve_the_same_lists() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_single_role_nodes(3, 2);
     for node in &nodes[..6] {
         let refused = TcpStream::connect(node.addresses.bolt);
-        assert!(refused.is_err(), "it serves no clients");
+        assert!(refused.is_err(), "the Bolt port must be closed");
     }
     let mut first = publisher(&nodes[6], "first");
     let _second = publisher(&nodes[7], "second");
     let mut watching = subscribers(&nodes[6..]);
     assert_all_receive(&mut watching, &["first", "second"]);
-    nodes.iter().for_each(tells_of_the_whole_cluster);
+    nodes.iter().for_each(assert_digests_cover_the_cluster);
 
     drop(nodes.remove(3));
     first.publish_all(&services(), "first", 2, "after");
