@@ -1,12 +1,11 @@
 //! The settings, data and identity that a cluster is founded with.
 
-use std::process::{Command, Output};
+use std::process::Output;
 
 use rollcall_tests::cluster_checks::{
     assert_all_receive, publisher, subscribers, wait_until_settled,
 };
-use rollcall_tests::program::binary;
-use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
+use rollcall_tests::{Cli, Cluster, Options, Rollcall, eventually, http};
 use serde_json::Value as Json;
 
 fn cluster_of(node: &Rollcall) -> Json {
@@ -14,9 +13,7 @@ fn cluster_of(node: &Rollcall) -> Json {
 }
 
 fn status(node: &Rollcall) -> Output {
-    let mut command = Command::new(binary());
-    command.args(["status", "--http", &node.addresses.data.to_string()]);
-    command.output().expect("it runs")
+    Cli::line("status").at(node.addresses.data).output()
 }
 
 /// Waits until `rollcall status` at a node fails with this text.
@@ -34,6 +31,36 @@ fn restart_with_copies(cluster: &Cluster, nodes: &mut [Rollcall], index: usize, 
 }
 
 #[test]
+fn an_empty_cluster_is_replicated_within_20_epochs_and_before_it_is_ready() {
+    let cluster = Cluster::new().full_size();
+
+    let nodes = cluster.start_unsettled(|_, options| options);
+
+    for status in nodes.iter().map(cluster_of) {
+        for unsettled in ["moving", "incomplete", "notLevel", "short"] {
+            assert_eq!(status["slots"][unsettled], 0, "{status}");
+        }
+        assert!(
+            status["epoch"].as_u64().is_some_and(|it| it <= 20),
+            "{status}"
+        );
+    }
+}
+
+#[test]
+fn a_cluster_that_has_just_become_ready_accepts_registrations_without_any_one_node() {
+    for lost in 0..3 {
+        let cluster = Cluster::new();
+        let mut nodes = cluster.start_unsettled(|_, options| options);
+
+        nodes.remove(lost).kill_now();
+
+        let _provider = publisher(&nodes[0], "provider");
+        assert_all_receive(&mut subscribers(&nodes), &["provider"]);
+    }
+}
+
+#[test]
 fn the_lists_of_a_standalone_node_seed_the_cluster_that_it_founds() {
     // Without a rule, the first data node is decided by a race that the leader tends to win.
     for index in 0..3 {
@@ -46,7 +73,7 @@ fn the_lists_of_a_standalone_node_seed_the_cluster_that_it_founds() {
         );
         alone.stop();
 
-        let nodes = cluster.start_all();
+        let nodes = cluster.start_unsettled(|_, options| options);
 
         assert_all_receive(&mut subscribers(&nodes), &["provider"]);
         wait_until_settled(&nodes);
@@ -58,7 +85,6 @@ fn the_lists_of_a_standalone_node_seed_the_cluster_that_it_founds() {
 fn a_leader_with_another_replica_count_keeps_that_of_the_cluster_and_reports_it() {
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let leads = |node: &Rollcall| node.metric("rollcall_raft_leads") == 1;
 
     restart_with_copies(&cluster, &mut nodes, 0, 1);

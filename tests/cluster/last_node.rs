@@ -39,13 +39,11 @@ fn shows(node: &Rollcall, service: &str, text: &str) -> bool {
     reply.status == 200 && reply.body.contains(text)
 }
 
-/// A raw client acknowledges pushes only while the test reads, so the node may send the same push again.
 fn assert_versions_grow(lists: &[List]) {
-    let mut latest = BTreeMap::new();
+    let mut versions = BTreeMap::new();
     for list in lists {
-        let previous = latest.insert(&list.data_id, list);
-        let is_in_order = previous.is_none_or(|it| it.version < list.version || it == list);
-        assert!(is_in_order, "{list:?} after {previous:?}");
+        let previous = versions.insert(&list.data_id, list.version);
+        assert!(previous < Some(list.version), "{list:?} after {previous:?}");
     }
 }
 
@@ -76,17 +74,21 @@ fn the_last_of_three_nodes_serves_its_clients_until_the_others_return() {
     eventually("the last node is degraded", || {
         nodes[0].metric(DEGRADED) > 0
     });
-    leaves.close();
-    let _local = [publisher(&nodes[0], "moves"), publisher(&nodes[0], "new")];
+    let (degraded, living) = (["stays", "dies", "moves", "new"], ["stays", "moves", "new"]);
+    // A raw client acknowledges only while it reads, and an unacknowledged push is sent again.
+    let (healing, _local) = thread::scope(|scope| {
+        let reader = scope.spawn(|| {
+            seen.extend(early.lists_until(watched, &degraded));
+            early.lists_until(watched, &living)
+        });
+        leaves.close();
+        let local = [publisher(&nodes[0], "moves"), publisher(&nodes[0], "new")];
+        subscriber(&nodes[0], &all).lists_until(&all, &degraded);
 
-    let degraded = ["stays", "dies", "moves", "new"];
-    seen.extend(early.lists_until(watched, &degraded));
-    subscriber(&nodes[0], &all).lists_until(&all, &degraded);
+        nodes[1..].iter_mut().for_each(Rollcall::restart);
+        (reader.join().expect("the lists arrive"), local)
+    });
 
-    nodes[1..].iter_mut().for_each(Rollcall::restart);
-
-    let living = ["stays", "moves", "new"];
-    let healing = early.lists_until(watched, &living);
     for list in &healing {
         let strings = list.strings();
         assert!(

@@ -16,7 +16,6 @@ fn sent_bytes(nodes: &[Rollcall]) -> u64 {
 fn the_restart_of_a_node_without_clients_pushes_nothing_and_copies_its_data_once() {
     let cluster = Cluster::new().set("session.drain_ms", 0);
     let mut nodes = cluster.start_all();
-    wait_until_settled(&nodes);
     let (services, value) = (services(), "v".repeat(VALUE_BYTES));
     let mut publisher = nodes[0].client();
     publisher.publish_all(&services, "publisher", 1, &value);
