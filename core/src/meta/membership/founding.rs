@@ -16,6 +16,8 @@ pub(super) struct Founding {
     meta_nodes: usize,
     /// The latest table has a slot that has never had a replica in sync.
     is_table_new: bool,
+    /// In the latest table, every slot has a replica that can take it over.
+    has_first_replicas: bool,
     with_new_table: Streak,
     awaits_nodes: bool,
     /// How long this node has been a member that waits for the first replicas.
@@ -29,6 +31,7 @@ impl Founding {
         Self {
             meta_nodes,
             is_table_new: false,
+            has_first_replicas: false,
             with_new_table: Streak::default(),
             awaits_nodes: false,
             waiting: Streak::default(),
@@ -49,6 +52,8 @@ impl Founding {
 
     pub(super) fn on_table(&mut self, table: &SlotTable) {
         self.is_table_new = !self.is_over && table.rows().any(|(_, row)| is_new(row));
+        self.has_first_replicas =
+            !self.is_over && table.rows().all(|(_, row)| row.first_replica.is_some());
     }
 
     /// Advances the founding, and the rollout gate once the founding nodes are known.
@@ -84,14 +89,15 @@ impl Founding {
     }
 
     /// While rebalancing is paused, a slot gets only one replica. Copying data can take minutes, and a
-    /// node without the data role does not know whether there is any.
+    /// node without the data role does not know whether there is any. The further replicas of a lost node
+    /// are not rebuilt for minutes.
     fn cannot_wait(&self, turn: &Turn<'_>, reporter: &Reporter) -> bool {
         let may_copy_data = !turn.me.roles.data || reporter.stored() != StoredAmount::default();
         let is_late = self
             .waiting
             .has_lasted(turn.time, limits::FOUNDING_COPY_TIMEOUT);
         turn.state().settings().is_rebalancing_paused() && !self.is_table_new
-            || may_copy_data && is_late
+            || is_late && (may_copy_data || self.has_first_replicas)
     }
 }
 

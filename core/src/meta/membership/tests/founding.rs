@@ -46,6 +46,22 @@ fn the_others_become_ready_if_any_node_dies_during_the_founding() {
 }
 
 #[test]
+fn a_larger_cluster_does_not_wait_for_the_replicas_of_a_node_that_dies_during_the_founding() {
+    for dead in 0..5 {
+        let mut cluster = TestCluster::unreplicated((0..5).map(options));
+
+        cluster.nodes[dead].faults.insert(Fault::Dead);
+        cluster.leader = Some((dead + 1) % 5);
+        cluster.run(3_000);
+        cluster.run_with_owners(7_000);
+
+        for node in (0..5).filter(|node| *node != dead) {
+            assert_eq!(problem(&cluster, node), None, "n{node} without n{dead}");
+        }
+    }
+}
+
+#[test]
 fn a_new_cluster_with_paused_rebalancing_is_ready_with_one_replica() {
     let mut cluster = TestCluster::unstarted((0..3).map(options));
     cluster.commit(ClusterCommand::Admin(MetaCommand::SetSwitch {
