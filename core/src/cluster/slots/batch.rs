@@ -60,6 +60,11 @@ impl Default for BatchLimits {
 impl BatchLimits {
     /// The limits for the node with the fullest slots. A node whose amount is unknown has full slots.
     pub fn of(table: &SlotTable, stored: impl Fn(NodeId) -> Option<StoredAmount>) -> Self {
+        // The data of a slot that lost its holders is still in the sessions, where nobody counts it.
+        let mut rows = table.rows();
+        if rows.any(|(_, row)| row.awaits_sessions() && !row.is_clean_takeover) {
+            return Self::default();
+        }
         let nodes = table.nodes();
         let mut held = vec![0; nodes.len()];
         for holder in table.rows().flat_map(|(_, row)| row.holders()) {
@@ -86,8 +91,8 @@ mod tests {
     use crate::cluster::link::Roles;
     use crate::model::names::Incarnation;
 
-    /// The handoff limit while the first node has all slots, and a second one has not reported.
-    fn handoffs(stored: Option<(u64, u64)>) -> usize {
+    /// Two nodes, of which the first has all slots.
+    fn table() -> SlotTable {
         let node = |id| SlotTableNode {
             id: NodeId(id),
             incarnation: Incarnation(id),
@@ -98,11 +103,16 @@ mod tests {
         };
         let mut table = SlotTable::first(TableVersion::default(), SlotCount::DEFAULT, node(1));
         table.join(node(2), table.version().next());
+        table
+    }
+
+    /// The handoff limit while the second node has not reported.
+    fn handoffs(stored: Option<(u64, u64)>) -> usize {
         let stored = stored.map(|(services, publishers)| StoredAmount {
             services,
             publishers,
         });
-        BatchLimits::of(&table, |node| stored.filter(|_| node == NodeId(1))).handoffs
+        BatchLimits::of(&table(), |node| stored.filter(|_| node == NodeId(1))).handoffs
     }
 
     #[test]
@@ -111,6 +121,16 @@ mod tests {
         assert_eq!(handoffs(Some((1_024, 1_024))), 2_048);
         assert_eq!(handoffs(Some((10, 65_536))), 512);
         assert_eq!(handoffs(Some((u64::MAX, u64::MAX))), 128);
+    }
+
+    #[test]
+    fn slots_that_lost_their_holders_count_as_full() {
+        let mut table = table();
+        table.mark_down(NodeId(1), Incarnation(1), table.version().next());
+
+        let limits = BatchLimits::of(&table, |_| Some(StoredAmount::default()));
+
+        assert_eq!(limits, BatchLimits::default());
     }
 
     #[test]
