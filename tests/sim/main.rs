@@ -563,7 +563,7 @@ macro_rules! omitted {
 }
 
 omitted! {
-    replica_first: ReplicaFirst at 107,
+    replica_first: ReplicaFirst at 155,
     declared_by_all: ResyncedByAll at 2,
     interest_again: InterestAgain at 4,
     declare_again: ResyncAgain at 2,
@@ -588,7 +588,7 @@ omitted! {
     followed_again: FollowedAgain at 11,
     cores_probed: CoresProbed at 64,
     links_probed: LinksProbed at 1,
-    follows_over_links: FollowsOverLinks at 37,
+    follows_over_links: FollowsOverLinks at 130,
     clients_moved: ClientsMoved at 16,
     degraded_mode: DegradedMode at 54,
     success_awaits_owner: SuccessAwaitsOwner at 16,
