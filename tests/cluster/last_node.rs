@@ -62,24 +62,24 @@ fn the_last_of_three_nodes_serves_its_clients_until_the_others_return() {
     let watched = &all[..all.len() / 2];
     let mut early = subscriber(&nodes[0], watched);
     let mut seen = early.lists_until(watched, &["stays", "leaves", "dies", "moves"]);
-    eventually("the last node has every publisher", || {
-        nodes[0].metric("rollcall_stored_publishers") == 4 * all.len() as u64
-    });
-
-    // Both stop together. Otherwise the second could still vote for the removal of the first.
-    for node in &nodes[1..] {
-        freeze(node.pid());
-    }
-    nodes[1..].iter_mut().for_each(Rollcall::kill_now);
-    eventually("the last node is degraded", || {
-        nodes[0].metric(DEGRADED) > 0
-    });
     let (degraded, living) = (["stays", "dies", "moves", "new"], ["stays", "moves", "new"]);
     // A raw client acknowledges only while it reads, and an unacknowledged push is sent again.
     let (healing, _local) = thread::scope(|scope| {
         let reader = scope.spawn(|| {
             seen.extend(early.lists_until(watched, &degraded));
             early.lists_until(watched, &living)
+        });
+        eventually("the last node has every publisher", || {
+            nodes[0].metric("rollcall_stored_publishers") == 4 * all.len() as u64
+        });
+
+        // Both stop together. Otherwise the second could still vote for the removal of the first.
+        for node in &nodes[1..] {
+            freeze(node.pid());
+        }
+        nodes[1..].iter_mut().for_each(Rollcall::kill_now);
+        eventually("the last node is degraded", || {
+            nodes[0].metric(DEGRADED) > 0
         });
         leaves.close();
         let local = [publisher(&nodes[0], "moves"), publisher(&nodes[0], "new")];
