@@ -198,7 +198,7 @@ const PERSISTENT: [ClientKind; 5] = [
 
 #[test]
 fn persistent_instances_outlive_their_clients_and_their_node() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new().default_timers();
     let mut nodes = cluster.start_all_with_nacos();
     let mut clients: Vec<_> = (PERSISTENT.iter().zip(nodes.iter().cycle()))
         .map(|(&kind, node)| SimClient::connected_to(kind, node))
@@ -302,7 +302,7 @@ fn a_frozen_nacos_client_leaves_the_lists() {
 
 #[test]
 fn nacos_clients_of_a_cluster_share_their_lists_whichever_node_they_ask() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new().default_timers();
     let nodes = cluster.start_all_with_nacos();
     let mut clients: Vec<_> = (EVERY_NACOS_CLIENT.iter().zip(nodes.iter().cycle()))
         .map(|(&kind, node)| SimClient::connected_to(kind, node))

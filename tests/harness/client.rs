@@ -433,7 +433,7 @@ impl SimClient {
         is_match: impl Fn(&DriverEvent) -> bool,
     ) -> Result<DriverEvent, RecvTimeoutError> {
         if let Some(index) = self.unread.iter().position(&is_match) {
-            return Ok(self.unread.remove(index).expect("a leader"));
+            return Ok(self.unread.remove(index).expect("a valid index"));
         }
         let deadline = Instant::now() + timeout;
         loop {

@@ -322,7 +322,7 @@ impl RawClient {
         is_match: impl Fn(&Frame) -> bool,
     ) -> Frame {
         if let Some(index) = self.received.iter().position(&is_match) {
-            return self.received.remove(index).expect("a leader");
+            return self.received.remove(index).expect("a valid index");
         }
         let deadline = Instant::now() + within;
         loop {

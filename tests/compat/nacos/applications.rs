@@ -184,7 +184,7 @@ fn dubbo_and_spring_work_with_one_node() {
 
 #[test]
 fn dubbo_and_spring_work_through_the_kill_of_their_node() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new().default_timers();
     let mut nodes = cluster.start_all_with_nacos();
     let mut dubbo = Dubbo::start(&nodes);
     let spring = Spring::start(&nodes);

@@ -124,7 +124,7 @@ fn config_clients_get_publish_swap_listen_and_remove() {
 
 #[test]
 fn config_clients_with_a_key_work_through_the_kill_of_any_node() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new().default_timers();
     let mut nodes = cluster.start_all_with_nacos();
     wait_until_healthy(&nodes);
     let key = Key::add(

@@ -45,7 +45,7 @@ fn a_client_over_its_application_limit_fails_until_there_is_room() {
 
 #[test]
 fn smart_reload_spreads_java_clients_over_the_cluster() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new().default_timers();
     // The client identifies the target of a redirect by its IP address alone.
     let start = |index: u8| {
         let http = free_port(Ipv4Addr::new(127, 0, 0, 2 + index));

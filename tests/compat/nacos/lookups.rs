@@ -55,7 +55,7 @@ fn a_java_consumer_that_subscribes_during_a_registration_gets_the_current_list()
 }
 
 fn look_up_changing_services(kind: ClientKind) {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new().default_timers();
     let nodes = cluster.start_all_with_nacos();
     let mut providers = Providers::connect(&nodes);
     (0..SERVICES).for_each(|_| providers.change_next());
