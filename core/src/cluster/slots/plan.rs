@@ -135,6 +135,14 @@ impl PlanBuilder {
     ) {
         let staying = || row.holders().filter(|it| !self.stopping.contains(it));
         let holders = staying().count();
+        let has_first_or_learner = row.first_replica.is_some() || row.learner().is_some();
+        // The loss of a node can overtake a plan, and leave only followers. Promoting one is no refill.
+        if refill != Refill::All
+            && !has_first_or_learner
+            && let Some(follower) = staying().find(|it| *it != row.owner)
+        {
+            return self.add_learner(follower, slot);
+        }
         if refill == Refill::LastOnly && holders > 1 {
             return;
         }
@@ -157,7 +165,6 @@ impl PlanBuilder {
         }
         let missing = target.replicas.iter().copied();
         let mut missing = missing.filter(|node| !row.has_replica_on(*node)).peekable();
-        let has_first_or_learner = row.first_replica.is_some() || row.learner().is_some();
         if missing.peek().is_none() {
             self.settle(slot, row, target, zones);
         } else if !may_replicate && row.is_complete && row.learner().is_none() {

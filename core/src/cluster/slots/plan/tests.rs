@@ -273,3 +273,29 @@ fn plans_converge_despite_joins_and_failures() {
         assert_at_target(&table);
     }
 }
+
+#[test]
+fn every_slot_gets_a_first_replica_after_the_loss_of_a_node_overtakes_a_plan() {
+    let plan = |table: &SlotTable| next(table, &NodeZones::default(), REPLICAS, Refill::All);
+    for refill in [Refill::Last, Refill::LastOnly] {
+        for (dead, rounds) in (1..=5).flat_map(|dead| (0..6).map(move |it| (dead, it))) {
+            let mut table = cluster(1);
+            (2..=5).for_each(|id| join(&mut table, node(id, id)));
+            for _ in 0..rounds {
+                for change in reports(&table).into_iter().chain(plan(&table)) {
+                    apply(&mut table, &change);
+                }
+            }
+            let overtaken = plan(&table);
+
+            table.mark_down(NodeId(dead), Incarnation(dead), table.version().next());
+            for change in overtaken {
+                apply(&mut table, &change);
+            }
+            run_plans(&mut table, refill);
+
+            let lacking = table.rows().find(|(_, row)| row.first_replica.is_none());
+            assert_eq!(lacking, None, "n{dead} after {rounds} rounds, {refill:?}");
+        }
+    }
+}

@@ -13,7 +13,7 @@ use crate::meta::consensus::{ConsensusEvent, Leadership, LogIndex, NotCommitted}
 use crate::meta::membership::{Action, Event, Membership, MembershipOptions, Source};
 use crate::model::names::NodeId;
 
-const STEP_MS: u64 = 50;
+pub(super) const STEP_MS: u64 = 50;
 
 pub(super) struct TestCluster {
     pub(super) nodes: Vec<TestNode>,

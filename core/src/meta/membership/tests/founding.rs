@@ -47,8 +47,9 @@ fn the_others_become_ready_if_any_node_dies_during_the_founding() {
 
 #[test]
 fn a_larger_cluster_does_not_wait_for_the_replicas_of_a_node_that_dies_during_the_founding() {
-    for dead in 0..5 {
+    for (dead, steps) in (0..5).flat_map(|dead| (0..8).map(move |steps| (dead, steps))) {
         let mut cluster = TestCluster::unreplicated((0..5).map(options));
+        cluster.run_with_owners(steps * cluster::STEP_MS);
 
         cluster.nodes[dead].faults.insert(Fault::Dead);
         cluster.leader = Some((dead + 1) % 5);
