@@ -21,7 +21,7 @@ use super::capacity::ShardCapacity;
 use super::datum::Datum;
 use super::journal::Journal;
 use super::store::DatumStore;
-use graces::{GraceLengths, GracePeriods, SessionIncarnation};
+use graces::{GraceGroup, GraceLengths, GracePeriods};
 use restart_grace::RestartGrace;
 use withheld::WithheldLists;
 
@@ -158,8 +158,7 @@ impl Retention {
         self.cluster_graces.cancel_for_live_sessions(table);
         let sessions = previous.sessions().iter();
         for lost in sessions.filter(|it| table.session(it.node) != Some(it.incarnation)) {
-            let session = (lost.node, lost.incarnation);
-            self.cluster_graces.start(session, now + self.session_grace);
+            self.cluster_graces.on_lost(now, lost, self.session_grace);
             datums.for_each_mut(|datum| datum.remove_interest_of(lost.node));
         }
     }
@@ -187,7 +186,7 @@ impl Retention {
     }
 
     /// Takes the sessions whose grace period has ended.
-    pub(super) fn take_expired_sessions(&mut self, now: Instant) -> Vec<SessionIncarnation> {
+    pub(super) fn take_expired_sessions(&mut self, now: Instant) -> Vec<GraceGroup> {
         if self.is_paused {
             return Vec::new();
         }

@@ -47,8 +47,9 @@ pub const NACOS_EARLY_CALL_BYTES_MAX: usize = 4 << 10;
 pub const NACOS_BATCHED_INSTANCES_MAX: usize = super::session::REGISTRATIONS_PER_CONNECTION_MAX;
 /// Maximum number of metadata entries of an instance or a service, as for a Bolt publisher's strings.
 pub const NACOS_METADATA_ENTRIES_MAX: usize = super::codec::BOXES_PER_PUBLISHER_MAX;
-/// Minimum grace period for the instances of a Nacos client whose connection we closed. Some
-/// clients register again only 30 s after reconnecting.
+/// Minimum grace period for the instances of a Nacos client whose connection we closed, or whose node
+/// is gone. The Java SDK needs up to 19 s to notice a lost host, and some clients register again only
+/// 30 s after reconnecting.
 pub const NACOS_GRACE_MIN: Duration = Duration::from_secs(35);
 /// Maximum number of persistent instances in a cluster. Leaves room for operators' values in the
 /// same store.

@@ -401,6 +401,14 @@ impl ConnectId {
     /// own network ring.
     pub const FIRST_GATEWAY_SLOT: u32 = 1 << 31;
 
+    /// The bit in the generation of a gateway connection that marks a gRPC client.
+    pub const GRPC_GENERATION_BIT: u32 = 1 << 31;
+
+    /// Returns whether this is the connection of a gRPC client.
+    pub fn is_grpc(self) -> bool {
+        self.is_gateway() && self.generation & Self::GRPC_GENERATION_BIT != 0
+    }
+
     /// Returns whether this is a gateway connection.
     pub fn is_gateway(self) -> bool {
         self.slot >= Self::FIRST_GATEWAY_SLOT

@@ -146,18 +146,23 @@ impl Gateway {
         self.ready.borrow().is_empty() && self.control.is_idle() && self.leases.is_idle()
     }
 
-    /// Opens a virtual connection whose output goes to `line`.
+    /// Opens a virtual connection. Only a gRPC client has a `line` for its output.
     pub(crate) fn opened(
         &self,
         peer: SocketAddr,
         local: SocketAddr,
-        line: Rc<GrpcSendQueue>,
+        line: Option<Rc<GrpcSendQueue>>,
     ) -> Rc<GatewayConnection> {
         let mut connections = self.connections.borrow_mut();
         let entry = connections.vacant_entry();
         let slot = u32::try_from(entry.key()).expect("the connection count fits in u32");
         let generation = self.next_generation.get();
-        self.next_generation.set(generation.wrapping_add(1));
+        self.next_generation
+            .set((generation + 1) % ConnectId::GRPC_GENERATION_BIT);
+        let (generation, line) = match line {
+            Some(line) => (generation | ConnectId::GRPC_GENERATION_BIT, line),
+            None => (generation, Rc::default()),
+        };
         let id = ConnectId {
             core: self.core,
             slot: ConnectId::FIRST_GATEWAY_SLOT + slot,

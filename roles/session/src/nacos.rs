@@ -279,7 +279,7 @@ impl grpc::GrpcService for Nacos {
         local: SocketAddr,
         line: Rc<GrpcSendQueue>,
     ) -> Rc<GatewayConnection> {
-        self.gateway.opened(peer, local, line)
+        self.gateway.opened(peer, local, Some(line))
     }
 
     fn on_certificate(&self, connection: &GatewayConnection, certificate: &PeerCertificate) {

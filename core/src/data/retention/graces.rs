@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::cluster::slots::{Slot, SlotTable};
+use crate::cluster::slots::{SessionNode, Slot, SlotTable};
 use crate::history::Cause;
 use crate::limits;
 use crate::machine::{Instant, Now};
@@ -17,14 +17,42 @@ use crate::data::report::DataReport;
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
 
-/// One incarnation of a session node. Publishers replayed from a journal have that of
-/// `Holder::RESTORED`.
-pub(in crate::data) type SessionIncarnation = (NodeId, Incarnation);
+/// The claims that share a grace period: those of one kind of client at one incarnation of a session
+/// node. Publishers replayed from a journal are in the group of `Holder::RESTORED`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::data) struct GraceGroup {
+    node: NodeId,
+    incarnation: Incarnation,
+    is_grpc: bool,
+}
+
+impl GraceGroup {
+    fn of(holder: Holder) -> Self {
+        Self {
+            node: holder.node,
+            incarnation: Incarnation(holder.incarnation),
+            is_grpc: holder.connect_id.is_grpc(),
+        }
+    }
+
+    fn is_down(self, table: &SlotTable) -> bool {
+        table.session(self.node) != Some(self.incarnation)
+    }
+
+    /// An operator who has shortened the grace period wants that for all clients.
+    fn length(self, configured: Duration) -> Duration {
+        if self.is_grpc && configured >= limits::GRACE {
+            configured.max(limits::NACOS_GRACE_MIN)
+        } else {
+            configured
+        }
+    }
+}
 
 /// When the claims of sessions that are down expire.
 #[derive(Debug, Default)]
 pub(super) struct GracePeriods {
-    deadlines: BTreeMap<SessionIncarnation, Instant>,
+    deadlines: BTreeMap<GraceGroup, Instant>,
     replayed: Option<ReplayedGrace>,
 }
 
@@ -46,14 +74,22 @@ struct ReplayedGrace {
     deadline_max: Instant,
 }
 
-fn session_of(holder: Holder) -> SessionIncarnation {
-    (holder.node, Incarnation(holder.incarnation))
-}
-
 impl GracePeriods {
-    /// Starts the grace period of a session, unless it is running.
-    pub(super) fn start(&mut self, session: SessionIncarnation, deadline: Instant) {
-        self.deadlines.entry(session).or_insert(deadline);
+    /// Starts a grace period, unless it is running.
+    fn start(&mut self, group: GraceGroup, deadline: Instant) {
+        self.deadlines.entry(group).or_insert(deadline);
+    }
+
+    /// Starts the grace periods of a session that has left the table.
+    pub(super) fn on_lost(&mut self, now: Instant, session: &SessionNode, grace: Duration) {
+        for is_grpc in [false, true] {
+            let group = GraceGroup {
+                node: session.node,
+                incarnation: session.incarnation,
+                is_grpc,
+            };
+            self.start(group, now + group.length(grace));
+        }
     }
 
     /// Starts grace periods for the claims in `datums` whose sessions are not in the table.
@@ -67,15 +103,15 @@ impl GracePeriods {
         let (mut down, mut awaited) = (BTreeSet::new(), 0);
         for datum in datums {
             awaited += datum.awaited_count as usize;
-            down.extend(datum.claims().map(|claim| session_of(claim.holder)));
+            down.extend(datum.claims().map(|claim| GraceGroup::of(claim.holder)));
         }
-        down.retain(|&(node, incarnation)| table.session(node) != Some(incarnation));
-        down.remove(&session_of(Holder::RESTORED));
-        for session in down {
-            self.start(session, now + lengths.session);
+        down.retain(|group| group.is_down(table));
+        down.remove(&GraceGroup::of(Holder::RESTORED));
+        for group in down {
+            self.start(group, now + group.length(lengths.session));
         }
         if awaited > 0 {
-            self.start(session_of(Holder::RESTORED), now + lengths.restart);
+            self.start(GraceGroup::of(Holder::RESTORED), now + lengths.restart);
             let replayed = self.replayed.get_or_insert(ReplayedGrace {
                 awaited: 0,
                 deadline_max: now + lengths.restart.max(limits::RESTART_GRACE_MAX),
@@ -87,20 +123,19 @@ impl GracePeriods {
     /// A session that is up in the same incarnation was never down: a cluster that restarted from
     /// an older table did not know it yet.
     pub(super) fn cancel_for_live_sessions(&mut self, table: &SlotTable) {
-        self.deadlines
-            .retain(|&(node, incarnation), _| table.session(node) != Some(incarnation));
+        self.deadlines.retain(|group, _| group.is_down(table));
     }
 
     /// Whether the session of `holder` is in its grace period.
     pub(super) fn contains(&self, holder: Holder) -> bool {
-        self.deadlines.contains_key(&session_of(holder))
+        self.deadlines.contains_key(&GraceGroup::of(holder))
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         self.deadlines.values().copied().min()
     }
 
-    pub(super) fn take_expired(&mut self, now: Instant) -> Vec<SessionIncarnation> {
+    pub(super) fn take_expired(&mut self, now: Instant) -> Vec<GraceGroup> {
         let expired = self
             .deadlines
             .extract_if(.., |_, deadline| *deadline <= now);
@@ -120,7 +155,7 @@ impl GracePeriods {
             return None;
         }
         self.start(
-            session_of(Holder::RESTORED),
+            GraceGroup::of(Holder::RESTORED),
             (now + grace).min(deadline_max),
         );
         Some(DataReport::RestartGraceExtended { missing, awaited })
@@ -139,16 +174,16 @@ impl<T: Topology> GraceHandler<'_, T> {
     pub(in crate::data) fn on_expired(
         &mut self,
         now: Now,
-        mut expired: Vec<SessionIncarnation>,
+        mut expired: Vec<GraceGroup>,
         out: &mut Vec<Effect>,
     ) {
-        let replayed = session_of(Holder::RESTORED);
+        let replayed = GraceGroup::of(Holder::RESTORED);
         if expired.contains(&replayed) {
             out.push(Effect::Report(self.expire_replayed(now)));
             expired.retain(|session| *session != replayed);
         }
         for &slot in self.slots {
-            let is_expired = |holder: Holder| expired.contains(&session_of(holder));
+            let is_expired = |holder: Holder| expired.contains(&GraceGroup::of(holder));
             let removals = self
                 .writer
                 .state

@@ -41,7 +41,7 @@ impl Gateway {
             ConnectionPermit::acquire(&self.admission, peer.ip()).map_err(|it| it.to_string())?;
         let of_address = self.admission.acquire_connectionless(peer.ip());
         let of_address = of_address.map_err(|it| it.to_string())?;
-        let connection = self.opened(peer, local, Rc::default());
+        let connection = self.opened(peer, local, None);
         connection.notices_close.set(false);
         let (gateway, client) = (Rc::clone(self), Rc::clone(&connection));
         rt::spawn(async move {

@@ -120,11 +120,23 @@ impl TestCluster {
     }
 
     pub(super) fn open(&mut self, node: NodeId) -> Client {
+        self.open_with(node, 0, 0)
+    }
+
+    pub(super) fn open_grpc(&mut self, node: NodeId) -> Client {
+        self.open_with(
+            node,
+            ConnectId::FIRST_GATEWAY_SLOT,
+            ConnectId::GRPC_GENERATION_BIT,
+        )
+    }
+
+    fn open_with(&mut self, node: NodeId, first_slot: u32, generation: u32) -> Client {
         self.connections += 1;
         let connect_id = ConnectId {
             core: CoreId(0),
-            slot: self.connections,
-            generation: 0,
+            slot: first_slot + self.connections,
+            generation,
         };
         let opened = Event::Opened {
             connect_id,
