@@ -58,6 +58,7 @@ use replication::Replicator;
 use replication::cluster::ShardCluster;
 pub use replication::cluster::ShardIdentity;
 pub use report::DataReport;
+use retention::deregistration::Deregistration;
 use retention::protection;
 use retention::restart::{self, RestartHandler};
 use state::ShardState;
@@ -388,7 +389,16 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 } else {
                     Cause::Unknown
                 };
+                let (service, id, history) = (&data_info_id, &register_id, &mut self.state.history);
+                let is_gateway = removal.holder.connect_id.is_gateway();
+                let hinted =
+                    is_gateway.then(|| history.take_cause(now, HintKind::Removal, service, id));
+                let cause = hinted.flatten().unwrap_or(cause);
+                let deregistration = Deregistration::of(service, id, &removal, cause);
                 let forbidden = self.remove(now, data_info_id, register_id, &removal, cause);
+                if let Some(deregistration) = deregistration {
+                    deregistration.end_older_claims(self, now, session, out);
+                }
                 (token, forbidden.map(Denial::Removed).or(no_room))
             }
             ToData::Interest { data_info_id, have } => {

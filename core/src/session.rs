@@ -397,10 +397,13 @@ impl Session {
             return;
         };
         self.perform_push_actions(now, out);
-        if self.connection_side.is_draining() {
-            // Clients of a draining node reconnect to another node, so their publishers stay.
-            return;
-        }
+        // Clients of a draining node reconnect to another node, so their publishers stay. A
+        // deregistration without a version can end those only if their home knows of the close.
+        let closed_by = match self.connection_side.is_draining() {
+            false => closed_by,
+            true if connect_id.is_gateway() => ClosedBy::Redirect,
+            true => return,
+        };
         for home in connection.homes() {
             self.send_to_home(
                 now,

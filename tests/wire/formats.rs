@@ -199,8 +199,16 @@ fn added_in(protocol: u8) -> Json {
         }
         3 => json!({ "links": leases() }),
         4 => json!({ "commands": commands(), "snapshot": snapshot(Some(config_write())) }),
-        5 => json!({ "links": links() }),
-        6 => json!({ "links": Layouts::new().with::<NodeCondition>().listed() }),
+        5 => {
+            let mut links = links();
+            links["ToSession"] = first_links()["ToSession"].take();
+            json!({ "links": links })
+        }
+        6 => {
+            let mut added = Layouts::new().with::<NodeCondition>().listed();
+            added["ToSession"] = links()["ToSession"].take();
+            json!({ "links": added })
+        }
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

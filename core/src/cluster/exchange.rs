@@ -163,6 +163,17 @@ pub enum ToSession {
         /// The version both hold.
         version: DatumVersion,
     },
+    /// A newer connection has removed a registration, so no closed connection should keep it listed.
+    /// If this is lost, such a claim ends with its grace period.
+    Deregistered {
+        /// The service.
+        #[serde(with = "brief")]
+        data_info_id: DataInfoId,
+        /// The registration.
+        register_id: RegisterId,
+        /// That of the session's claim at the owner. A later claim stays.
+        precedence: Precedence,
+    },
 }
 
 impl ToSession {
@@ -177,6 +188,7 @@ impl ToSession {
             Self::Done { .. } => None,
             Self::Notice { data_info_id, .. }
             | Self::Snapshot { data_info_id, .. }
+            | Self::Deregistered { data_info_id, .. }
             | Self::Unchanged { data_info_id, .. } => Some(data_info_id),
         }
     }

@@ -1,6 +1,7 @@
 //! Keeps publishers listed for a grace period after a restart or a lost session, so that lists do not
 //! shrink while their clients reconnect.
 
+pub(super) mod deregistration;
 pub(super) mod empty_datums;
 pub(super) mod graces;
 pub(super) mod protection;

@@ -3,7 +3,7 @@
 use crate::cluster::exchange::ToSession;
 use crate::cluster::slots::Slot;
 use crate::model::names::{DataInfoId, NodeCore, NodeId, RegisterId};
-use crate::model::publisher::Publisher;
+use crate::model::publisher::{Holder, Publisher};
 
 use super::Effect;
 use super::datum::Datum;
@@ -44,6 +44,12 @@ pub(super) trait Topology {
     /// Whether a session node explains the removals that its clients did not ask for.
     fn sends_causes(&self, _node: NodeId) -> bool {
         true
+    }
+
+    /// Where to reach the session of a claim, unless it is down. On a single node, that is the
+    /// session that sent the current request.
+    fn session_of(&self, _: Holder, sender: NodeCore) -> Option<NodeCore> {
+        Some(sender)
     }
 
     /// Marks a registration, or with `None` the version of a service, for replication at the end

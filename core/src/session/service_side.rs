@@ -141,6 +141,16 @@ impl ServiceHandler<'_> {
                     .on_done(token, refused, &mut side.registration_actions);
                 return self.perform_registration_actions();
             }
+            ToSession::Deregistered {
+                data_info_id,
+                register_id,
+                precedence,
+            } => {
+                let actions = &mut side.registration_actions;
+                side.registrations
+                    .end_graces(&data_info_id, &register_id, precedence, actions);
+                return self.perform_registration_actions();
+            }
             ToSession::Notice {
                 data_info_id,
                 from,

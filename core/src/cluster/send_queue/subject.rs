@@ -38,6 +38,7 @@ impl Subject {
             }) => Self::Registration(data_info_id.clone(), register_id.clone()),
             PeerPayload::ToData(request) => Self::Interest(request.data_info_id().clone()),
             PeerPayload::ToSession(ToSession::Done { token, .. }) => Self::Done(slot, *token),
+            PeerPayload::ToSession(ToSession::Deregistered { .. }) => return None,
             PeerPayload::ToSession(list) => Self::List(list.data_info_id()?.clone()),
             PeerPayload::ToReplica(_) => Self::Replication(slot),
             PeerPayload::ReplicaAck { .. } => Self::ReplicaAck(slot),

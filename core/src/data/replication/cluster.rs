@@ -12,7 +12,7 @@ use crate::cluster::slots::{Epoch, Slot, SlotRow, SlotTable};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{CoreId, DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
-use crate::model::publisher::Publisher;
+use crate::model::publisher::{Holder, Publisher};
 use crate::support::budget::MemoryBudget;
 
 use super::backlog::SnapshotBacklog;
@@ -376,6 +376,12 @@ impl Topology for ShardCluster {
     ) -> Option<usize> {
         let slot = self.table.slot_of(data_info_id);
         self.memory.exceeded_limit(slot, publisher, stored_bytes)
+    }
+
+    fn session_of(&self, holder: Holder, _: NodeCore) -> Option<NodeCore> {
+        let (node, core) = (holder.node, self.identity.me.core);
+        let is_up = self.table.session(node) == Some(Incarnation(holder.incarnation));
+        is_up.then_some(NodeCore { node, core })
     }
 
     fn sends_causes(&self, node: NodeId) -> bool {

@@ -61,6 +61,8 @@ fn shows_absence(message: &ToSession) -> bool {
             let mut changes = changes.iter();
             changes.any(|it| matches!(it, DatumChange::Removed(_)))
         }
-        ToSession::Done { .. } | ToSession::Unchanged { .. } => false,
+        ToSession::Done { .. } | ToSession::Unchanged { .. } | ToSession::Deregistered { .. } => {
+            false
+        }
     }
 }

@@ -318,7 +318,9 @@ impl JournaledShard {
                 publishers,
                 ..
             } => Some((version, publishers.len())),
-            ToSession::Done { .. } | ToSession::Unchanged { .. } => None,
+            ToSession::Done { .. }
+            | ToSession::Unchanged { .. }
+            | ToSession::Deregistered { .. } => None,
         });
         pushed.collect()
     }

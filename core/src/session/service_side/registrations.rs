@@ -50,6 +50,8 @@ pub(super) struct SessionRegistrations {
     graces: VecDeque<(Instant, ConnectId)>,
     /// The node is shutting down. Its clients move to other nodes, so their publishers stay.
     is_draining: bool,
+    /// The closed connections whose publishers stay for that reason. Bounded by the stored publishers.
+    drained: BTreeSet<ConnectId>,
     /// An owner has confirmed a change since the timers last ran.
     has_confirmed: bool,
     /// Owners count as making progress until this time.
@@ -67,6 +69,7 @@ impl SessionRegistrations {
             changes: UnconfirmedChanges::default(),
             graces: VecDeque::new(),
             is_draining: false,
+            drained: BTreeSet::new(),
             has_confirmed: false,
             busy_until: Instant::default(),
             grace_period: options.grace_period,
@@ -423,7 +426,10 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) {
         match closed_by {
-            _ if self.is_draining => {}
+            _ if self.is_draining => {
+                let has_claims = self.ledger.claim_count(connect_id) > 0;
+                self.drained.extend(has_claims.then_some(connect_id));
+            }
             ClosedBy::Client => self.remove_all_of(connect_id, ClaimEnding::CLOSED, actions),
             ClosedBy::IdleTimeout => self.remove_all_of(connect_id, ClaimEnding::SILENT, actions),
             ClosedBy::Server | ClosedBy::Redirect if self.ledger.claim_count(connect_id) == 0 => {}
@@ -463,6 +469,28 @@ impl SessionRegistrations {
         }
         actions.push(pending.accepted());
         self.remove_claim(connect_id, data_info_id, register_id, cause.into(), actions);
+    }
+
+    /// Removes the claims of closed connections on an id, up to this precedence.
+    pub(super) fn end_graces(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+        through: Precedence,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let is_closed = |connection: &ConnectId| {
+            self.drained.contains(connection) || self.graces.iter().any(|(_, it)| it == connection)
+        };
+        let claims = self.ledger.find(service, id).into_iter();
+        let older = claims
+            .flat_map(|it| it.claims())
+            .filter(|it| it.precedence <= through);
+        for connection in Vec::from_iter(older.map(|it| it.holder.connect_id).filter(is_closed)) {
+            self.ledger.unindex_claim(connection, service, id);
+            let ending = Cause::Deregistered.into();
+            self.remove_claim(connection, service.clone(), id.clone(), ending, actions);
+        }
     }
 
     /// Removes the publishers of these clients that are in a grace period.
@@ -528,7 +556,7 @@ impl SessionRegistrations {
     /// Stops removing the publishers of closed connections, because the node is shutting down.
     pub(super) fn drain(&mut self) {
         self.is_draining = true;
-        self.graces.clear();
+        self.drained.extend(self.graces.drain(..).map(|(_, it)| it));
     }
 
     /// Removes all claims of a connection, active or not.

@@ -165,6 +165,12 @@ impl TestCluster {
         self.register(client, id, version, None);
     }
 
+    /// Removes a registration as the gateway does.
+    pub(super) fn deregister(&mut self, client: Client, id: &str) {
+        let request = ClientRequest::Deregister(registration_info(SERVICE, id, 1, ZONE));
+        self.send(client.0, request_event(client.1, request));
+    }
+
     /// Opens a connection that subscribes to the publishers' zone.
     pub(super) fn subscribe(&mut self, node: NodeId) -> Client {
         let client = self.open(node);
@@ -285,7 +291,7 @@ impl TestCluster {
         self.send(client.0, request_event(client.1, request));
     }
 
-    fn send(&mut self, node: NodeId, event: Event) {
+    pub(super) fn send(&mut self, node: NodeId, event: Event) {
         self.engine(node).enqueue(event);
         self.settle();
     }
