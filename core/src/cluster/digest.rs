@@ -7,8 +7,9 @@ use std::ops::AddAssign;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::link::PeerProtocols;
 use crate::cluster::slots::Slot;
-use crate::model::names::CoreId;
+use crate::model::names::{CoreId, NodeId};
 use crate::model::publisher::Publisher;
 
 /// An order-independent checksum of claims.
@@ -36,10 +37,43 @@ pub struct SlotDigests {
     pub slots: Vec<(Slot, ClaimDigest)>,
 }
 
+/// How the strings of a claim enter a digest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DigestForm {
+    /// By the specified hash.
+    Specified,
+    /// By `ahash`, as link protocols 1 to 5 require. Its values can differ between builds.
+    Legacy,
+}
+
+impl DigestForm {
+    /// The form that an owner understands.
+    pub(crate) fn for_owner(protocols: &PeerProtocols, owner: NodeId) -> Self {
+        if protocols.supports(owner, 6) {
+            Self::Specified
+        } else {
+            Self::Legacy
+        }
+    }
+}
+
+impl ClaimDigest {
+    pub(crate) fn add(&mut self, publisher: &Publisher, form: DigestForm) {
+        const LEGACY: ahash::RandomState = ahash::RandomState::with_seeds(1, 2, 3, 4);
+        let bytes = publisher.boxes.bytes();
+        let digest = if form == DigestForm::Legacy && !bytes.is_empty() {
+            publisher.digest_with(LEGACY.hash_one(bytes) as u32)
+        } else {
+            publisher.digest()
+        };
+        self.count = self.count.wrapping_add(1);
+        self.sum = self.sum.wrapping_add(digest);
+    }
+}
+
 impl AddAssign<&Publisher> for ClaimDigest {
     fn add_assign(&mut self, publisher: &Publisher) {
-        self.count = self.count.wrapping_add(1);
-        self.sum = self.sum.wrapping_add(publisher.digest());
+        self.add(publisher, DigestForm::Specified);
     }
 }
 
@@ -83,5 +117,37 @@ mod tests {
         assert_eq!(covered, [3, 5, 7]);
         assert_eq!(digests.get(Slot(3)), digest);
         assert_eq!(digests.get(Slot(5)), ClaimDigest::default());
+    }
+
+    /// The values were computed from the specification, by a separate program.
+    #[test]
+    fn the_hash_of_a_claim_is_as_specified() {
+        use crate::model::boxes::Boxes;
+        use crate::model::names::RegisterId;
+        use crate::model::publisher::{Holder, Precedence};
+
+        for (length, expected) in [
+            (0, 0x266a_dd87_43a2_b3d1),
+            (5, 0x2e75_6a04_be8f_685f),
+            (16, 0xd900_308d_10ca_d491),
+            (17, 0x99b8_aabb_b8b6_61c3),
+            (200, 0x75df_8586_558e_674b),
+        ] {
+            let claim = Publisher {
+                register_id: RegisterId::new("10.0.0.7#80#DEFAULT"),
+                holder: Holder::UNKNOWN,
+                precedence: Precedence {
+                    version: 1,
+                    timestamp: 2,
+                    stamp: 3,
+                },
+                address: std::net::SocketAddr::from(([10, 0, 0, 7], 80)).into(),
+                registered_ms: 0,
+                boxes: Boxes::new(1, &Vec::from_iter(0..length)),
+                zone: "zone".into(),
+                app: "app".into(),
+            };
+            assert_eq!(claim.digest(), expected, "{length} bytes");
+        }
     }
 }

@@ -6,16 +6,12 @@
 
 use std::borrow::Cow;
 
-use ahash::RandomState;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::encoding::hessian::{Text, Writer};
 
 /// The header of an object of class definition 1, which precedes each string.
 pub(crate) const OBJECT: [u8; 2] = [b'o', 0x91];
-
-/// Fixed seeds, so that equal bytes have equal hashes within one process and build.
-const HASHER: RandomState = RandomState::with_seeds(1, 2, 3, 4);
 
 /// The strings of one publisher, in their published order, including duplicates and nulls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,10 +62,7 @@ impl Boxes {
         Self {
             count,
             // Hash the source, which is in the CPU cache; the copy goes to cold memory.
-            hash: match bytes {
-                [] => 0,
-                bytes => HASHER.hash_one(bytes) as u32,
-            },
+            hash: hash_of(bytes),
             bytes: bytes.into(),
         }
     }
@@ -89,7 +82,7 @@ impl Boxes {
         &self.bytes
     }
 
-    /// Returns a hash that is equal for equal boxes, within one process and build.
+    /// Returns a hash that is equal for equal boxes, on all nodes.
     pub(crate) fn fingerprint(&self) -> u32 {
         self.hash
     }
@@ -161,6 +154,23 @@ impl Boxes {
         }
         Self::new(count, &bytes)
     }
+}
+
+/// The hash that `docs/architecture/formats.md` specifies. It is 0 for no bytes.
+fn hash_of(bytes: &[u8]) -> u32 {
+    let absorb = |state: u64, block: &[u8; 16]| {
+        let block = u128::from_le_bytes(*block);
+        let (low, high) = (block as u64, (block >> 64) as u64);
+        let product = u128::from(low ^ state) * u128::from(high ^ 0x9e37_79b9_7f4a_7c15);
+        product as u64 ^ (product >> 64) as u64
+    };
+    let last = bytes.last_chunk().copied().unwrap_or_else(|| {
+        let mut padded = [0; 16];
+        padded[..bytes.len()].copy_from_slice(bytes);
+        padded
+    });
+    let blocks = bytes.as_chunks().0.iter();
+    absorb(blocks.fold(bytes.len() as u64, absorb), &last) as u32
 }
 
 /// Splits off the first box, and returns its string if it has one.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::digest::{ClaimDigest, SlotDigests};
+use crate::cluster::digest::{ClaimDigest, DigestForm, SlotDigests};
 use crate::cluster::slots::Slot;
 use crate::model::names::{Incarnation, NodeId};
 use crate::model::publisher::Holder;
@@ -49,7 +49,7 @@ impl<'a> DigestChecker<'a> {
         let slots: BTreeSet<_> = self.datums.slots().chain(reported).collect();
         for slot in slots.into_iter().filter(|&slot| digests.covers(slot)) {
             if !cluster.is_complete_owner(slot)
-                || digest_of(self.datums, slot, node, incarnation) == digests.get(slot)
+                || has_digest(self.datums, slot, node, incarnation, digests.get(slot))
             {
                 continue;
             }
@@ -81,7 +81,7 @@ impl<'a> DigestChecker<'a> {
         out: &mut Vec<Effect>,
     ) -> Option<Incarnation> {
         let incarnation = self.cluster.table.session(node)?;
-        if digest_of(self.datums, slot, node, incarnation) != digest {
+        if !has_digest(self.datums, slot, node, incarnation, digest) {
             out.extend(self.cluster.request_resync(slot, node));
             return None;
         }
@@ -89,18 +89,24 @@ impl<'a> DigestChecker<'a> {
     }
 }
 
-/// The digest of a session's claims in a slot.
-fn digest_of(
+/// Whether a session's claims in a slot have this digest. The session chooses the form by its own
+/// link, which may be of an earlier process of this node.
+fn has_digest(
     datums: &DatumStore,
     slot: Slot,
     node: NodeId,
     incarnation: Incarnation,
-) -> ClaimDigest {
+    expected: ClaimDigest,
+) -> bool {
     let is_session = |holder: Holder| (holder.node, holder.incarnation) == (node, incarnation.0);
-    let mut digest = ClaimDigest::default();
-    for datum in datums.in_slot(slot) {
-        let claims = datum.live_claims().filter(|claim| is_session(claim.holder));
-        claims.for_each(|claim| digest += claim);
-    }
-    digest
+    [DigestForm::Specified, DigestForm::Legacy]
+        .into_iter()
+        .any(|form| {
+            let mut digest = ClaimDigest::default();
+            for datum in datums.in_slot(slot) {
+                let claims = datum.live_claims().filter(|claim| is_session(claim.holder));
+                claims.for_each(|claim| digest.add(claim, form));
+            }
+            digest == expected
+        })
 }

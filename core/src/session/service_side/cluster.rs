@@ -357,7 +357,7 @@ impl SessionClusterHandler<'_> {
             return;
         }
         let SessionCluster { table, digests, .. } = &mut *self.cluster;
-        for digests in digests.next_round(&self.context.identity, table, self.registrations) {
+        for digests in digests.next_round(self.context, table, self.registrations) {
             self.send(digests.first, PeerPayload::Digests(digests));
         }
     }
@@ -382,8 +382,7 @@ impl SessionClusterHandler<'_> {
         }
         self.resync(resynced);
         for slot in digested {
-            let (identity, table) = (&context.identity, &self.cluster.table);
-            let digests = digests::of_slot(identity, table, self.registrations, slot);
+            let digests = digests::of_slot(context, &self.cluster.table, self.registrations, slot);
             self.send(slot, PeerPayload::Digests(digests));
         }
     }

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::digest::{ClaimDigest, SlotDigests};
+use crate::cluster::digest::{ClaimDigest, DigestForm, SlotDigests};
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::limits;
 use crate::model::names::{CoreId, DataInfoId, NodeId};
-use crate::session::identity::SessionIdentity;
+use crate::session::context::SessionContext;
 use crate::session::service_side::registrations::SessionRegistrations;
 
 /// The position at which the next round of digests starts.
@@ -23,12 +23,12 @@ impl DigestCursor {
     /// covers all slots, unless they have more registrations than one turn may scan.
     pub(super) fn next_round(
         &mut self,
-        identity: &SessionIdentity,
+        context: &SessionContext,
         table: &SlotTable,
         registrations: &SessionRegistrations,
     ) -> Vec<SlotDigests> {
-        let first = self.slot;
-        let (last, sums) = self.scan(table, registrations);
+        let (first, identity) = (self.slot, &context.identity);
+        let (last, sums) = self.scan(context, table, registrations);
         let mut messages: BTreeMap<(NodeId, CoreId), SlotDigests> = BTreeMap::new();
         for slot in (first.0..=last.0).map(Slot) {
             let owner = table.row(slot).owner;
@@ -57,6 +57,7 @@ impl DigestCursor {
     /// Advances the cursor. Returns the last slot that was scanned completely, and the digests.
     fn scan(
         &mut self,
+        context: &SessionContext,
         table: &SlotTable,
         registrations: &SessionRegistrations,
     ) -> (Slot, BTreeMap<Slot, ClaimDigest>) {
@@ -72,8 +73,9 @@ impl DigestCursor {
             }
             current = slot;
             let sum = sums.entry(slot).or_default();
+            let form = DigestForm::for_owner(&context.protocols, table.row(slot).owner);
             for publisher in registrations.active(service) {
-                *sum += publisher;
+                sum.add(publisher, form);
                 claims += 1;
             }
         }
@@ -83,15 +85,17 @@ impl DigestCursor {
 
 /// The digest message for a single slot.
 pub(super) fn of_slot(
-    identity: &SessionIdentity,
+    context: &SessionContext,
     table: &SlotTable,
     registrations: &SessionRegistrations,
     slot: Slot,
 ) -> SlotDigests {
+    let identity = &context.identity;
+    let form = DigestForm::for_owner(&context.protocols, table.row(slot).owner);
     let services = registrations.services_within(table.count().hashes(slot));
     let claims = services.flat_map(|id| registrations.active(id));
     let mut digest = ClaimDigest::default();
-    claims.for_each(|publisher| digest += publisher);
+    claims.for_each(|publisher| digest.add(publisher, form));
     SlotDigests {
         core: identity.me.core,
         cores: identity.cores,
