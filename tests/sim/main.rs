@@ -576,7 +576,7 @@ omitted! {
     keepers_first: PreviousReplicasFirst at 53,
     unsynced_journals_count: UnsyncedJournalsCount at 2568,
     keepers_asked: PreviousReplicasQueried at 9638,
-    shown_declared: CachedListsResynced at 24,
+    shown_declared: CachedListsResynced at 94,
     removed_declared: RemovalsResynced at 666,
     sessions_fenced_by_life: SessionsFencedByIncarnation at 142,
     former_owner_silent: FormerOwnerSilent at 151,

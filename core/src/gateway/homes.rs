@@ -97,6 +97,11 @@ impl Homes {
         CoreId((subject.placement_hash() % u64::from(self.cores)) as u16)
     }
 
+    /// Whether this node is isolated from some of the others.
+    pub(crate) fn has_unreachable_nodes(&self) -> bool {
+        self.nodes.iter().any(|it| it.is_unreachable)
+    }
+
     /// Ranks the nodes for a subject.
     pub fn place(&self, subject: &LeaseSubject) -> Placement {
         // Older nodes forward Nacos requests by their own rule, and know no home for a provider.

@@ -393,6 +393,7 @@ impl Machine for Leases {
             LeaseEvent::Homes(homes) => self.set_homes(now, homes),
             LeaseEvent::Stalled => self.table.on_stall(now),
             LeaseEvent::AskedToMove => self.table.on_asked_to_move(now),
+            LeaseEvent::CutOff(is_cut_off) => self.table.set_cut_off(now, is_cut_off),
             LeaseEvent::Stopping => self.table.stop(),
         }
         self.deliver_own(now, first, out);

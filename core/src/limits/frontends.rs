@@ -88,6 +88,9 @@ pub const NACOS_FORWARD_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// How long a node that asks its clients to move answers their repeated HTTP requests with 503.
 /// Covers two Nacos heartbeats.
 pub const HTTP_MOVE_PERIOD: Duration = Duration::from_secs(10);
+/// How much longer a lease lasts on a node that is cut off. A client that picks a random node for each
+/// heartbeat is all but certain to pick this one in that time.
+pub const CUT_OFF_LEASE_DELAY: Duration = Duration::from_secs(120);
 /// Maximum number of HTTP client connections. Clients open one per request, keep one alive, or
 /// long-poll on one. One address may use half of them.
 pub const NACOS_HTTP_CONNECTIONS_MAX: usize = 40_000;

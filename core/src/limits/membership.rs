@@ -62,7 +62,7 @@ pub const ISOLATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which an isolated node asks its clients to move. Those that come back reach no other
 /// node.
 pub const ISOLATED_MOVE_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval at which an isolated node checks whether the other session nodes are still down.
+/// Interval at which an isolated node checks whether the other session nodes are down.
 pub const PORT_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an isolated node keeps its clients after a node that was down has opened its ports.
 pub const RESTART_WAIT: Duration = Duration::from_secs(15);

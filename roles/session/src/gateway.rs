@@ -109,6 +109,8 @@ pub struct Gateway {
     stalled_at: Cell<Option<Instant>>,
     /// When connectionless clients were last asked to move to another node.
     asked_to_move_at: Cell<Option<Instant>>,
+    /// The node is isolated, and other session nodes may be up.
+    is_cut_off: Cell<bool>,
 }
 
 impl Gateway {
@@ -138,6 +140,7 @@ impl Gateway {
             refused_count: Cell::default(),
             stalled_at: Cell::default(),
             asked_to_move_at: Cell::default(),
+            is_cut_off: Cell::default(),
         }
     }
 

@@ -248,6 +248,8 @@ impl ClusterWorld {
             Action::Log(Notice::RemovingUnresponsive(peer) | Notice::RemovingUnreachable(peer)) => {
                 self.check_removal(&peer)
             }
+            // This world has only Bolt clients.
+            Action::SetCutOff(_) => {}
             // The simulated links read the identity from the machine, and no admin setting here concerns the cores.
             Action::Applied(..)
             | Action::Restored(_)

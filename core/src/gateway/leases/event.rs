@@ -37,6 +37,8 @@ pub enum LeaseEvent {
     Stalled,
     /// The node has asked its clients to use other nodes.
     AskedToMove,
+    /// Whether renewals may go to nodes that this one cannot reach. Leases last longer meanwhile.
+    CutOff(bool),
     /// The node is stopping, and takes no more leases from other nodes.
     Stopping,
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::gateway::homes::{HomeCandidate, Homes};
 use crate::gateway::{Caller, Refusal, RefusalKind};
@@ -33,6 +34,8 @@ pub(super) struct LeaseTable {
     /// Until when the node refuses renewals, to make its clients move.
     moving_until: Instant,
     is_stopping: bool,
+    /// Added to all deadlines while renewals may go to nodes that are out of reach.
+    delay: Duration,
 }
 
 #[derive(Debug)]
@@ -56,6 +59,7 @@ impl LeaseTable {
             stalled_at: Instant::default(),
             moving_until: Instant::default(),
             is_stopping: false,
+            delay: Duration::ZERO,
         }
     }
 
@@ -84,6 +88,15 @@ impl LeaseTable {
 
     pub(super) fn on_asked_to_move(&mut self, now: Instant) {
         self.moving_until = now + limits::HTTP_MOVE_PERIOD;
+    }
+
+    pub(super) fn set_cut_off(&mut self, now: Instant, is_cut_off: bool) {
+        self.delay = limits::CUT_OFF_LEASE_DELAY * u32::from(is_cut_off);
+        // The other nodes have gone down, so the clients that were sent there need time to return.
+        if !is_cut_off && self.homes.has_unreachable_nodes() {
+            self.stalled_at = now;
+        }
+        self.moving_until = self.moving_until.max(now);
     }
 
     pub(super) fn stop(&mut self) {
@@ -374,12 +387,13 @@ impl LeaseTable {
     }
 
     pub(super) fn next_due_at(&self) -> Option<Instant> {
-        self.store.next_due().map(|(at, _)| *at)
+        self.store.next_due().map(|(at, _)| *at + self.delay)
     }
 
     /// Handles the lease whose deadline is the earliest. Returns false if none is due.
     pub(super) fn handle_next_due(&mut self, now: Instant, out: &mut Effects) -> bool {
-        let Some((_, key)) = self.store.next_due().filter(|(at, _)| *at <= now).cloned() else {
+        let next = self.store.next_due();
+        let Some((_, key)) = next.filter(|(at, _)| *at + self.delay <= now).cloned() else {
             return false;
         };
         let (stalled_at, moving_until) = (self.stalled_at, self.moving_until);

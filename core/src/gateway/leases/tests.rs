@@ -339,6 +339,31 @@ fn an_instance_that_was_asked_to_move_is_removed_instead_of_turning_unhealthy() 
 }
 
 #[test]
+fn a_silent_instance_stays_until_its_node_is_no_longer_cut_off() {
+    let mut node = TestCluster::new(1);
+    node.send(1, register(ADDRESS));
+
+    node.broadcast(|_| LeaseEvent::CutOff(true));
+    node.wait(100_000);
+    assert!(!node.is_empty());
+
+    node.broadcast(|_| LeaseEvent::CutOff(false));
+    node.wait(1_000);
+    assert!(node.is_empty());
+}
+
+#[test]
+fn a_dead_instance_leaves_a_node_that_stays_cut_off() {
+    let mut node = TestCluster::new(1);
+    node.send(1, register(ADDRESS));
+
+    node.broadcast(|_| LeaseEvent::CutOff(true));
+    node.wait(135_000);
+
+    assert!(node.is_empty());
+}
+
+#[test]
 fn a_turn_handles_a_bounded_number_of_deadlines_and_only_those_that_are_due() {
     let mut node = TestCluster::new(1);
     let count = 4 * limits::LEASES_DUE_PER_TURN;

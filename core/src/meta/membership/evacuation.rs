@@ -22,6 +22,8 @@ pub(super) struct Evacuation {
     asked_at: Option<SteadyTime>,
     /// The other session nodes that an isolated node has probed.
     probes: BTreeMap<NodeId, PortProbe>,
+    /// The node is isolated, and one of those may be up.
+    is_cut_off: bool,
 }
 
 #[derive(Debug, Default)]
@@ -58,12 +60,16 @@ impl Evacuation {
         if health.problem().is_none() {
             self.asked_at = None;
         }
+        let is_cut_off = turn.me.roles.session && health.is_isolated() && self.probe(turn, health);
+        if std::mem::replace(&mut self.is_cut_off, is_cut_off) != is_cut_off {
+            turn.out.push(Action::SetCutOff(is_cut_off));
+        }
         if !turn.me.roles.session || phase != Phase::Active {
             return;
         }
         let must_move = match health.problem() {
             _ if health.is_isolated() => {
-                self.is_due(turn.time, limits::ISOLATED_MOVE_INTERVAL) && self.probe(turn, health)
+                is_cut_off && self.is_due(turn.time, limits::ISOLATED_MOVE_INTERVAL)
             }
             // The other nodes of the cluster are no better.
             None | Some(Problem::ForeignCluster | Problem::Founding) => false,
@@ -77,7 +83,6 @@ impl Evacuation {
         };
         if must_move {
             self.asked_at = Some(turn.time);
-            self.probes.values_mut().for_each(|it| it.may_be_up = false);
             let grace = turn.settings.effective_grace(turn.state().settings());
             turn.out.push(Action::MoveClients(
                 (grace / 8).min(limits::EVACUATION_WINDOW),
@@ -108,9 +113,7 @@ impl Evacuation {
             let is_new = !self.probes.contains_key(&node.id);
             let probe = self.probes.entry(node.id).or_default();
             is_any_up |= probe.may_be_up;
-            if !probe.may_be_up
-                && (is_new || time.since(probe.started_at) >= limits::PORT_PROBE_INTERVAL)
-            {
+            if is_new || time.since(probe.started_at) >= limits::PORT_PROBE_INTERVAL {
                 probe.started_at = time;
                 turn.out.push(Action::ProbePorts(node.id));
             }

@@ -133,6 +133,8 @@ pub enum Action {
     ProbePorts(NodeId),
     /// Serve the last known lists for the slots that need these nodes. An empty list ends that.
     SetUnreachable(Vec<NodeId>),
+    /// Tell the cores whether the node is isolated while other session nodes may be up.
+    SetCutOff(bool),
     /// Ask all clients to move to other nodes, spread over this time.
     MoveClients(Duration),
     /// Log something for the operator.

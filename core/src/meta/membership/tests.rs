@@ -4,6 +4,7 @@ mod absent;
 mod cluster;
 mod founding;
 mod last_owner;
+mod partitions;
 mod rollout;
 
 use super::*;

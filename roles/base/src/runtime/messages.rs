@@ -131,6 +131,8 @@ pub enum ToCore {
     Evacuate(Duration),
     /// Serve in degraded mode whatever needs these nodes. An empty list ends that.
     Unreachable(Vec<NodeId>),
+    /// Whether the node is isolated while other session nodes may be up.
+    CutOff(bool),
     /// Reply with [`ToControl::Probed`].
     Probe,
     /// The response to the core's request with this number; `None` if it failed.

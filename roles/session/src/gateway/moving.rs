@@ -28,8 +28,22 @@ impl Gateway {
         if asked_at.is_none_or(|at| Clock::monotonic() >= at + limits::HTTP_MOVE_PERIOD) {
             return Ok(());
         }
-        let reason = "this node is not ready; use another node";
-        Err(Refusal::new(RefusalKind::Unavailable, reason))
+        Err(use_another_node())
+    }
+
+    /// Records whether the node is isolated while other session nodes may be up.
+    pub fn set_cut_off(self: &Rc<Self>, is_cut_off: bool) {
+        self.is_cut_off.set(is_cut_off);
+        self.on_lease_event(LeaseEvent::CutOff(is_cut_off));
+    }
+
+    /// Refuses a renewal that the other nodes would miss. Many clients pick a node for each request,
+    /// so this lasts as long as the partition.
+    pub(crate) fn refuse_if_cut_off(&self) -> Result<(), Refusal> {
+        if self.is_cut_off.get() {
+            return Err(use_another_node());
+        }
+        Ok(())
     }
 
     /// Like [`Self::refuse_if_moving`], but refuses only the first request after the ask. The
@@ -40,4 +54,9 @@ impl Gateway {
             _ => Ok(()),
         }
     }
+}
+
+fn use_another_node() -> Refusal {
+    let reason = "this node is not ready; use another node";
+    Refusal::new(RefusalKind::Unavailable, reason)
 }

@@ -28,6 +28,7 @@ pub(super) async fn put(
     let request = LeaseRequest::put_provider(service, provider, value, ttl);
     if let LeaseReply::Renewed { .. } = gateway.lease(caller, request).await? {
         gateway.refuse_if_moving()?;
+        gateway.refuse_if_cut_off()?;
     }
     Ok(reply::json(&json!({"success": true, "ttl": ttl.as_secs()})))
 }

@@ -152,6 +152,7 @@ impl Nacos {
         let renewal = LeaseRequest::renew_instance(self.id_of(&service), &instance, registers);
         let (code, interval_ms) = match self.gateway.lease(request.caller, renewal).await? {
             LeaseReply::Registered { interval_ms } | LeaseReply::Renewed { interval_ms } => {
+                self.gateway.refuse_if_cut_off()?;
                 (HEARTBEAT_ACCEPTED, u128::from(interval_ms))
             }
             LeaseReply::Ended | LeaseReply::Unknown => {

@@ -76,6 +76,7 @@ impl ClusterMember {
             Action::SetUnreachable(nodes) => {
                 self.node.broadcast(|| ToCore::Unreachable(nodes.clone()))
             }
+            Action::SetCutOff(is_cut_off) => self.node.broadcast(|| ToCore::CutOff(is_cut_off)),
             Action::MoveClients(duration) => {
                 notices::log_evacuation();
                 self.node.broadcast(|| ToCore::Evacuate(duration));

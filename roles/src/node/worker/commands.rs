@@ -57,6 +57,7 @@ impl Worker {
                 self.set_unreachable_for_leases(&nodes);
                 self.update_stored(|instances, meta| instances.set_unreachable(&nodes, meta));
             }
+            ToCore::CutOff(is_cut_off) => self.frontends.apis.gateway.set_cut_off(is_cut_off),
             ToCore::Probe => self.on_probe(),
             ToCore::Response(number, answer) => self
                 .frontends
