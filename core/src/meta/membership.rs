@@ -399,7 +399,7 @@ impl Machine for Membership {
             Event::Report(node, report) => is_news = self.leader.board.record(time, node, report),
             Event::Summary(node, summary) if self.leader() == Some(node) => {
                 self.log.on_leader_progress(time, node, summary.index);
-                is_news = self.reporter.on_summary(time, summary);
+                is_news = self.reporter.on_summary(time, summary) || self.log.may_be_behind();
             }
             Event::Summary(..) => is_news = false,
             Event::PeerLinked(node) => {
@@ -449,6 +449,9 @@ impl Machine for Membership {
         }
         self.is_dirty = false;
         self.log.select_source(time, self.is_in_sync(), out);
+        if self.has_slot_table() {
+            self.log.check_currency(time, out);
+        }
         self.proposals.expire(time, self.log.source());
         let turn = &mut Turn {
             now: now.monotonic,

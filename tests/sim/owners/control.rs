@@ -249,7 +249,7 @@ impl ClusterWorld {
                 self.check_removal(&peer)
             }
             // This world has only Bolt clients.
-            Action::SetCutOff(_) => {}
+            Action::SetCutOff(_) | Action::SetBehind(_) => {}
             // The simulated links read the identity from the machine, and no admin setting here concerns the cores.
             Action::Applied(..)
             | Action::Restored(_)

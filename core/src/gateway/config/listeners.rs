@@ -18,6 +18,7 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::meta::config::{ConfigKey, ConfigStore};
 use crate::model::names::ConnectId;
+use crate::protocol::nacos::config::ConfigName;
 
 use super::listen::{ListenKey, ListenRequest, md5_of, too_many_for_client};
 
@@ -114,12 +115,30 @@ pub struct ConfigListeners {
     ready: BTreeSet<ListenerId>,
     listen_count: usize,
     last_change: u64,
+    /// Clients may have newer content from another node, so all notifications wait.
+    may_be_behind: bool,
 }
 
 impl ConfigListeners {
     /// The number of pairs of client and listened entry.
     pub fn listen_count(&self) -> usize {
         self.listen_count
+    }
+
+    /// Records whether other nodes may have newer entries.
+    pub fn set_behind(&mut self, may_be_behind: bool) {
+        self.may_be_behind = may_be_behind;
+        let waiting = self.listeners.iter().filter(|(_, it)| !it.due.is_empty());
+        self.ready.extend(waiting.map(|(&id, _)| id));
+    }
+
+    /// The entries that the response to a request reports as changed. While this node may be behind,
+    /// the client is notified of them later instead.
+    pub fn changes_for(&self, request: &ListenRequest) -> Vec<ConfigName> {
+        if self.may_be_behind {
+            return Vec::new();
+        }
+        request.changed()
     }
 
     /// Adds all listens of a request, or none. `store` is the one that the request was compared with.
@@ -158,6 +177,9 @@ impl ConfigListeners {
                 is_allowed: requested.is_allowed,
                 sent: listener.listens.get(&key).and_then(|it| it.sent),
             };
+            if self.may_be_behind && requested.is_allowed && !requested.is_current {
+                listener.due.insert(key.clone());
+            }
             listener.listens.insert(key, listen);
         }
         Ok(())
@@ -298,12 +320,18 @@ impl ConfigListeners {
     /// Takes the listeners whose notifications have become due. What the driver does not send stays
     /// due, and it asks for that when the connection has room again.
     pub fn take_ready(&mut self) -> BTreeSet<ListenerId> {
+        if self.may_be_behind {
+            return BTreeSet::new();
+        }
         std::mem::take(&mut self.ready)
     }
 
     /// Takes a listener's next notification, and counts it as sent.
     pub fn next_notification(&mut self, id: ListenerId, now: Instant) -> Option<Notification> {
-        let listener = self.listeners.get_mut(&id)?;
+        let listener = self
+            .listeners
+            .get_mut(&id)
+            .filter(|_| !self.may_be_behind)?;
         let key = listener.due.pop_first()?;
         let number = self.topics.get(&key.key)?.number_for(&key);
         let repeated = listener.settle(&key).filter(|(sent, _)| *sent == number);

@@ -135,6 +135,8 @@ pub enum Action {
     SetUnreachable(Vec<NodeId>),
     /// Tell the cores whether the node is isolated while other session nodes may be up.
     SetCutOff(bool),
+    /// Tell the cores whether other nodes may have newer settings.
+    SetBehind(bool),
     /// Ask all clients to move to other nodes, spread over this time.
     MoveClients(Duration),
     /// Log something for the operator.

@@ -28,6 +28,10 @@ pub(super) struct FollowedLog {
     /// `None` while no meta node is polled.
     polling: Option<Polling>,
     leader_progress: Option<LeaderProgress>,
+    /// What the cores were last told.
+    may_be_behind: bool,
+    /// When this node last had no leader.
+    leaderless_at: SteadyTime,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,6 +53,8 @@ struct Polling {
 struct LeaderProgress {
     leader: NodeId,
     heard_at: SteadyTime,
+    /// The index in the latest summary.
+    latest: LogIndex,
     /// An index that the leader has had since `target_at`. It is renewed when this node reaches it.
     target: LogIndex,
     target_at: SteadyTime,
@@ -65,6 +71,8 @@ impl FollowedLog {
             raft: runs_raft.then(RaftProgress::default),
             polling: None,
             leader_progress: None,
+            may_be_behind: false,
+            leaderless_at: SteadyTime::default(),
         }
     }
 
@@ -179,6 +187,7 @@ impl FollowedLog {
         self.leader_progress = Some(LeaderProgress {
             leader,
             heard_at: time,
+            latest: index,
             target: pending.map_or(index, |it| it.target),
             target_at: pending.map_or(time, |it| it.target_at),
         });
@@ -190,6 +199,34 @@ impl FollowedLog {
             .leader_progress
             .filter(|it| it.target > self.last_index);
         pending.map_or(Duration::ZERO, |it| time.since(it.target_at))
+    }
+
+    pub(super) fn may_be_behind(&self) -> bool {
+        self.may_be_behind
+    }
+
+    /// Tells the cores whether other nodes may have had newer settings for longer than a round trip.
+    /// A node that was behind must first reach an index that its leader has reported since.
+    pub(super) fn check_currency(&mut self, time: SteadyTime, out: &mut Vec<Action>) {
+        let is_current = match self.leadership() {
+            Leadership::NoLeader => {
+                self.leaderless_at = time;
+                false
+            }
+            Leadership::Leader { .. } => true,
+            Leadership::Follower(leader) if self.may_be_behind => {
+                self.leader_progress.is_some_and(|it| {
+                    it.leader == leader
+                        && it.heard_at >= self.leaderless_at
+                        && it.latest <= self.last_index
+                })
+            }
+            Leadership::Follower(_) => self.lag(time) < limits::LEASE_RENEW_INTERVAL,
+        };
+        if self.may_be_behind == is_current {
+            self.may_be_behind = !is_current;
+            out.push(Action::SetBehind(self.may_be_behind));
+        }
     }
 
     /// Starts or stops polling other meta nodes, and tells the links which cluster this is.

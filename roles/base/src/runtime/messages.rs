@@ -133,6 +133,8 @@ pub enum ToCore {
     Unreachable(Vec<NodeId>),
     /// Whether the node is isolated while other session nodes may be up.
     CutOff(bool),
+    /// Whether other nodes may have newer settings.
+    Behind(bool),
     /// Reply with [`ToControl::Probed`].
     Probe,
     /// The response to the core's request with this number; `None` if it failed.

@@ -77,6 +77,7 @@ impl ClusterMember {
                 self.node.broadcast(|| ToCore::Unreachable(nodes.clone()))
             }
             Action::SetCutOff(is_cut_off) => self.node.broadcast(|| ToCore::CutOff(is_cut_off)),
+            Action::SetBehind(is_behind) => self.node.broadcast(|| ToCore::Behind(is_behind)),
             Action::MoveClients(duration) => {
                 notices::log_evacuation();
                 self.node.broadcast(|| ToCore::Evacuate(duration));

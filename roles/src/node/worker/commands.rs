@@ -58,6 +58,7 @@ impl Worker {
                 self.update_stored(|instances, meta| instances.set_unreachable(&nodes, meta));
             }
             ToCore::CutOff(is_cut_off) => self.frontends.apis.gateway.set_cut_off(is_cut_off),
+            ToCore::Behind(is_behind) => self.frontends.apis.gateway.set_behind(is_behind),
             ToCore::Probe => self.on_probe(),
             ToCore::Response(number, answer) => self
                 .frontends

@@ -49,7 +49,7 @@ impl World {
         let store = self.state.configs();
         let request = ListenRequest::new(&caller("app", 1), listened, &self.guard, store)?;
         self.table.listen(id, &request, store)?;
-        Ok(request.changed())
+        Ok(self.table.changes_for(&request))
     }
 
     fn allow(&mut self, pattern: &str) {
@@ -286,4 +286,27 @@ fn every_listener_ends_with_the_last_change_whatever_is_lost() {
             "seed {seed}"
         );
     }
+}
+
+#[test]
+fn a_node_that_may_be_behind_reports_no_change_until_it_has_caught_up() {
+    let mut world = World::default();
+    world.change("changed", "old");
+    world.table.set_behind(true);
+    let mut listened = ["changed", "created", "same"].map(|it| absent(it, ""));
+    for newer in &mut listened[..2] {
+        newer.md5 = "22af645d1859cb5ca6da0c484f1f37ea".to_owned();
+    }
+
+    assert_eq!(world.listen(CLIENT, &listened), Ok(Vec::new()));
+    world.change("changed", "still old");
+    world.pass(limits::CONFIG_NOTIFY_TIMEOUT_MAX);
+    assert_eq!(world.deliver(), []);
+    assert_eq!(world.table.next_notification(CLIENT, world.now), None);
+
+    world.table.set_behind(false);
+    assert_eq!(
+        world.deliver_names(),
+        [name("changed", ""), name("created", "")]
+    );
 }

@@ -32,6 +32,7 @@ pub(super) struct TestNode {
     pub(super) moves: Vec<u64>,
     pub(super) unreachable: Vec<NodeId>,
     pub(super) backups: usize,
+    pub(super) is_behind: bool,
     pub(super) is_cut_off: bool,
     /// The last index and the leader that each running source has delivered.
     raft: (usize, Leadership),
@@ -86,6 +87,7 @@ impl TestNode {
             moves: Vec::new(),
             unreachable: Vec::new(),
             backups: 0,
+            is_behind: false,
             is_cut_off: false,
             raft: (0, Leadership::NoLeader),
             links: None,
@@ -356,6 +358,7 @@ impl TestCluster {
             }
             Action::SetUnreachable(nodes) => this.unreachable = nodes,
             Action::SetCutOff(is_cut_off) => this.is_cut_off = is_cut_off,
+            Action::SetBehind(is_behind) => this.is_behind = is_behind,
             Action::MoveClients(_) => this.moves.push(self.ms),
             Action::BackUpSettings => this.backups += 1,
             _ => {}

@@ -18,3 +18,23 @@ fn a_node_is_cut_off_for_as_long_as_its_peers_may_be_up() {
 
     assert!(!cluster.nodes[2].is_cut_off);
 }
+
+#[test]
+fn a_node_is_behind_until_it_has_what_it_missed_and_not_only_a_leader() {
+    let mut cluster = TestCluster::of_three();
+    cluster.nodes[2].faults.insert(Fault::CutOff);
+    cluster.commit(ClusterCommand::Admin(put("missed")));
+    cluster.run(500);
+    assert!(cluster.nodes[2].is_behind && !cluster.nodes[1].is_behind);
+
+    cluster.nodes[2].faults = [Fault::FrozenRaft, Fault::FrozenPolls].into();
+    for _ in 0..10 {
+        cluster.run(100);
+        assert!(cluster.nodes[2].is_behind);
+    }
+    assert_eq!(cluster.nodes[2].machine.leader(), Some(id(0)));
+
+    cluster.nodes[2].faults.clear();
+    cluster.run(500);
+    assert!(!cluster.nodes[2].is_behind);
+}

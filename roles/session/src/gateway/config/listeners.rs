@@ -130,6 +130,16 @@ impl Gateway {
         Ok(request)
     }
 
+    /// The entries that the response to a request reports as changed.
+    pub(crate) fn changed_configs(&self, request: &ListenRequest) -> Vec<ConfigName> {
+        self.configs.listeners.table.borrow().changes_for(request)
+    }
+
+    /// Records whether other nodes may have newer entries.
+    pub fn set_behind(&self, may_be_behind: bool) {
+        self.update_listeners(|table| table.set_behind(may_be_behind));
+    }
+
     fn listen(&self, id: ListenerId, request: &ListenRequest) -> Result<(), Refusal> {
         let mut table = self.configs.listeners.table.borrow_mut();
         table.listen(id, request, &self.configs.store.borrow())

@@ -108,7 +108,10 @@ impl Nacos {
             ConfigAction::Listen(listened) => {
                 let compared = gateway.compare_configs(caller, &listened)?;
                 gateway.listen_to_configs(connection, &compared)?;
-                return Ok(response::listened(request_id, &compared.changed()));
+                return Ok(response::listened(
+                    request_id,
+                    &gateway.changed_configs(&compared),
+                ));
             }
             ConfigAction::Unlisten(listened) => {
                 gateway.unlisten_configs(connection.id, &listened);

@@ -43,7 +43,7 @@ impl Nacos {
         let listened = listened
             .ok_or_else(|| malformed("parameter Listening-Configs is missing or invalid"))?;
         let compared = self.gateway.compare_configs(request.caller, &listened)?;
-        let changed = compared.changed();
+        let changed = self.gateway.changed_configs(&compared);
         let Some(timeout) = header(request, TIMEOUT_HEADER) else {
             return Ok(short_poll_response(
                 &changed,
