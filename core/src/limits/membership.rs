@@ -86,6 +86,8 @@ pub const FOUNDER_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a leader waits for the reports of all meta nodes before it names the first data node.
 /// A node that reports later discards the lists that it restored.
 pub const FOUNDER_REPORTS_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the nodes of a new cluster wait for an import of settings before they report it.
+pub const SLOW_IMPORT_AFTER: Duration = Duration::from_secs(10);
 /// How long the first slot moves of a new cluster wait for the nodes that are still joining.
 pub const FOUNDING_JOINS_TIMEOUT: Duration = Duration::from_secs(4);
 /// The longest that a node stays unready while a new cluster copies data. The clients of restored

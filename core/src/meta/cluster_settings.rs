@@ -48,6 +48,12 @@ pub fn is_record(id: &DataInfoId) -> bool {
     ClusterSetting::ALL.iter().any(|it| it.id() == *id)
         || *id == time_scale::id()
         || *id == absent_nodes_id()
+        || *id == importer_id()
+}
+
+/// The id under which a node records that it is importing its settings.
+pub(super) fn importer_id() -> DataInfoId {
+    DataInfoId::new("cluster.importer", "", STORE_GROUP)
 }
 
 /// The id under which the leader records the nodes that are expected back.

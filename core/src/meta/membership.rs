@@ -138,6 +138,10 @@ impl Membership {
     /// Creates the membership of a process that has not contacted its cluster yet.
     pub fn new(options: MembershipOptions) -> Self {
         let me = options.me;
+        let time_scale = time_scale::ScaleHandover::new(&options.standalone_settings);
+        let import = SettingsImport::new(options.standalone_settings);
+        // The node with the most publishers joins first. One with settings goes before those without either.
+        let restored = options.restored_publishers + u64::from(import.is_pending());
         Self {
             settings: options.settings,
             clock: SteadyClock::default(),
@@ -146,11 +150,11 @@ impl Membership {
             log: FollowedLog::new(me.id, me.roles.meta),
             proposals: Proposals::default(),
             lifecycle: Lifecycle::default(),
-            time_scale: time_scale::ScaleHandover::new(&options.standalone_settings),
-            import: SettingsImport::new(options.standalone_settings),
+            time_scale,
+            import,
             slots: SlotDriver::new(options.meta_nodes),
             health: Health::new(me.weight),
-            reporter: Reporter::new(options.restored_publishers),
+            reporter: Reporter::new(restored),
             evacuation: Evacuation::default(),
             departures: Departures::default(),
             leader: Leader::new(options.meta_nodes),
@@ -473,6 +477,7 @@ impl Machine for Membership {
         let may_join = self.import.advance(turn)
             && self.reporter.may_join(turn)
             && has_scale
+            && !import::is_awaited(turn.state())
             && self.slots.may_join(turn);
         self.lifecycle.advance(turn, &self.health, may_join);
         self.evacuation

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Turn;
 use super::cores::CoreWatch;
 use super::event::{Action, LocalStatus, Notice};
+use super::import;
 use super::links::LinkWatch;
 use super::report::SilentPeer;
 use super::steady_clock::{SteadyTime, Streak};
@@ -51,6 +52,11 @@ pub enum Problem {
     /// The cluster is new, and would not survive the loss of a node yet.
     #[error("the cluster is new, and its slots are being replicated")]
     Founding,
+    /// The cluster is new, and a node has not finished importing the settings that it had on its own.
+    #[error(
+        "waiting for the node that ran alone to import its settings; start that node if it is down"
+    )]
+    Importing,
 }
 
 impl Problem {
@@ -83,6 +89,7 @@ pub(super) struct Health {
     faults_count_from: SteadyTime,
     without_leader: Streak,
     unready: Streak,
+    importing: Streak,
 }
 
 impl Health {
@@ -102,6 +109,7 @@ impl Health {
             faults_count_from: SteadyTime::default(),
             without_leader: Streak::default(),
             unready: Streak::default(),
+            importing: Streak::default(),
         }
     }
 
@@ -206,7 +214,13 @@ impl Health {
             self.faults_count_from = time + limits::LINK_RETRY_MAX;
         }
         if !has_table {
-            self.problem = Some(self.foreign_cluster(time).unwrap_or(Problem::Joining));
+            self.importing
+                .update(time, import::is_awaited(turn.state()));
+            let is_slow = self.importing.has_lasted(time, limits::SLOW_IMPORT_AFTER);
+            let problem = self
+                .foreign_cluster(time)
+                .or(is_slow.then_some(Problem::Importing));
+            self.problem = Some(problem.unwrap_or(Problem::Joining));
             return self.log_change(turn);
         }
         if self.links.update(time, turn.me, turn.state()) {

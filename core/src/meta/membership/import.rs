@@ -3,12 +3,15 @@
 //! They are imported if the cluster has none of its own, or only a part of these, as after an
 //! interrupted import. Otherwise the cluster's settings win, and the node keeps a backup. A node
 //! with configuration entries waits until all nodes of the cluster support them.
+//!
+//! The node records its id for the time of the import. It then resumes after a restart whatever
+//! others have written, and no node joins a new cluster that has only a part of the settings.
 
 use super::Turn;
 use super::event::{Action, Notice};
 use super::proposals::{Proposals, Purpose};
-use crate::meta::cluster::{ClusterCommand, ClusterRefusal, CommandResult};
-use crate::meta::cluster_settings::is_record;
+use crate::meta::cluster::{ClusterCommand, ClusterRefusal, ClusterState, CommandResult};
+use crate::meta::cluster_settings::{importer_id, is_record};
 use crate::meta::config::ConfigRefusal;
 use crate::meta::{MetaCommand, MetaRefusal, MetaState};
 
@@ -20,8 +23,10 @@ pub(super) struct SettingsImport {
     is_up_to_date: bool,
     /// The number of commands in the last batch.
     lacking: Option<usize>,
-    /// A command of that batch may not have been committed.
-    was_interrupted: bool,
+    /// How many commands of that batch may not have been committed.
+    unanswered: usize,
+    /// The record of the import is being removed, or has been.
+    is_ending: bool,
     /// The last logged reason why the cluster takes no configuration entries yet.
     obstacle: Option<ClusterRefusal>,
 }
@@ -33,9 +38,14 @@ impl SettingsImport {
             standalone: (!is_empty).then_some(standalone),
             is_up_to_date: false,
             lacking: None,
-            was_interrupted: false,
+            unanswered: 0,
+            is_ending: false,
             obstacle: None,
         }
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        self.standalone.is_some()
     }
 
     /// `result` is `None` if the command is not known to be committed.
@@ -46,15 +56,17 @@ impl SettingsImport {
         out: &mut Vec<Action>,
     ) {
         match result {
-            None => self.was_interrupted = true,
+            None => {}
             Some(Err(refusal)) if is_temporary(&refusal) => {
-                self.was_interrupted = true;
                 proposals.cancel(Purpose::Import);
                 if self.obstacle.replace(refusal.clone()).as_ref() != Some(&refusal) {
                     out.push(Action::Log(Notice::Refused(refusal)));
                 }
             }
-            Some(_) => self.is_up_to_date = true,
+            Some(_) => {
+                self.is_up_to_date = true;
+                self.unanswered = self.unanswered.saturating_sub(1);
+            }
         }
     }
 
@@ -76,16 +88,29 @@ impl SettingsImport {
         }
         let cluster = turn.state().settings();
         let commands = lacking(standalone, cluster);
-        let was_interrupted = std::mem::take(&mut self.was_interrupted);
+        let was_interrupted = std::mem::take(&mut self.unanswered) > 0;
+        let (me, importer) = (turn.me.id.0.to_string(), cluster.value(&importer_id()));
+        let is_recorded = importer == Some(&me);
         let can_continue = match self.lacking {
-            None => is_part_of(cluster, standalone),
+            None => is_recorded || is_part_of(cluster, standalone),
             // The cluster refuses what is still lacking after a whole batch.
             Some(before) => was_interrupted || commands.len() < before,
         };
-        if !commands.is_empty() && can_continue {
-            self.lacking = Some(commands.len());
-            let commands = commands.into_iter().map(ClusterCommand::Admin);
-            turn.proposals.start(Purpose::Import, commands);
+        let has_work = !commands.is_empty() && can_continue;
+        if has_work || is_recorded {
+            let is_beginning = self.lacking.is_none() || was_interrupted;
+            self.is_ending |= !has_work;
+            // A batch follows each change of the record, which takes the room of a value in a full store.
+            let (lacking, batch) = if !has_work {
+                (usize::MAX, vec![record(cluster, None)])
+            } else if importer.is_none() && is_beginning && !self.is_ending {
+                (usize::MAX, vec![record(cluster, Some(me))])
+            } else {
+                (commands.len(), commands)
+            };
+            (self.lacking, self.unanswered) = (Some(lacking), batch.len());
+            let batch = batch.into_iter().map(ClusterCommand::Admin);
+            turn.proposals.start(Purpose::Import, batch);
             return false;
         }
         if !commands.is_empty() || self.lacking.is_none() && !can_continue {
@@ -95,6 +120,29 @@ impl SettingsImport {
         }
         self.standalone = None;
         true
+    }
+}
+
+/// Whether the cluster has never served, and has only a part of the settings that it starts with.
+pub(super) fn is_awaited(state: &ClusterState) -> bool {
+    state.slots().is_none() && state.settings().value(&importer_id()).is_some()
+}
+
+/// The command that records the importing node, or that there is none.
+fn record(settings: &MetaState, importer: Option<String>) -> MetaCommand {
+    let data_info_id = importer_id();
+    let stored = settings.provided(&data_info_id);
+    let version = stored.map_or(1, |it| it.version.saturating_add(1));
+    match importer.map(Into::into) {
+        Some(value) => MetaCommand::Put {
+            data_info_id,
+            version,
+            value,
+        },
+        None => MetaCommand::Remove {
+            data_info_id,
+            version,
+        },
     }
 }
 

@@ -3,6 +3,7 @@
 mod absent;
 mod cluster;
 mod founding;
+mod import;
 mod last_owner;
 mod partitions;
 mod rollout;

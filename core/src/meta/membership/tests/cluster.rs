@@ -32,6 +32,8 @@ pub(super) struct TestNode {
     pub(super) moves: Vec<u64>,
     pub(super) unreachable: Vec<NodeId>,
     pub(super) backups: usize,
+    /// The node dies instead of proposing this command.
+    pub(super) dies_at: Option<ClusterCommand>,
     pub(super) is_behind: bool,
     pub(super) is_cut_off: bool,
     /// The last index and the leader that each running source has delivered.
@@ -87,6 +89,7 @@ impl TestNode {
             moves: Vec::new(),
             unreachable: Vec::new(),
             backups: 0,
+            dies_at: None,
             is_behind: false,
             is_cut_off: false,
             raft: (0, Leadership::NoLeader),
@@ -304,6 +307,11 @@ impl TestCluster {
 
     fn perform(&mut self, node: usize, action: Action) {
         let (me, this) = (id(node), &mut self.nodes[node]);
+        if let Action::Propose { command, .. } = &action
+            && this.dies_at.as_ref() == Some(command)
+        {
+            this.faults.insert(Fault::Dead);
+        }
         match action {
             Action::Propose {
                 source,
