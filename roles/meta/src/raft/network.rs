@@ -368,11 +368,15 @@ impl<P: RaftPeers> RaftNetwork<TypeConfig> for RaftClient<P> {
                 self.matched = self.matched.max(last);
                 Ok(AppendEntriesResponse::Success)
             }
-            // The node has lost entries that it acknowledged. openraft asserts that this never happens.
+            // The node has lost entries that it acknowledged. With `loosen-follower-log-revert`, openraft
+            // stops counting them and sends them again.
             RaftResponse::Append(Ok(AppendEntriesResponse::Conflict))
                 if previous <= self.matched =>
             {
-                Err(RPCError::Unreachable(Away::new(&InvalidRaftMessage)))
+                self.matched = None;
+                let node = self.peers.name_of(NodeId(self.to));
+                tracing::warn!(target: "rollcall::meta::raft", node, "a meta node has lost Raft entries that it had acknowledged; sending them again");
+                Ok(AppendEntriesResponse::Conflict)
             }
             RaftResponse::Append(answer) => answer.map_err(|error| self.remote(error)),
             _ => Err(RPCError::Network(NetworkError::new(&InvalidRaftMessage))),

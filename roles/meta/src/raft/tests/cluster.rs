@@ -177,6 +177,33 @@ fn a_partitioned_follower_does_not_depose_the_leader() {
 }
 
 #[test]
+fn a_follower_with_an_older_copy_of_its_disk_catches_up_and_counts_again() {
+    run(|world| async move {
+        let leader = world.bootstrap_cluster(3).await;
+        let restored = leader % 3 + 1;
+        let other = 6 - leader - restored;
+        world.kill(restored).await;
+        let older = world.copy_disk(restored);
+        world.start(restored).await;
+        for _ in 0..20 {
+            world.commit(leader).await;
+        }
+        world.wait_in_sync(&[1, 2, 3]).await;
+
+        world.kill(restored).await;
+        world.replace_disk(restored, older);
+        world.start(restored).await;
+        world.wait_in_sync(&[1, 2, 3]).await;
+
+        world.kill(leader).await;
+        world.leader(&[restored, other]).await;
+        world.commit(restored).await;
+        world.wait_in_sync(&[restored, other]).await;
+        assert_eq!(world.machine(restored).state, world.machine(other).state);
+    });
+}
+
+#[test]
 fn a_wiped_node_is_replaced_under_a_new_id() {
     run(|world| async move {
         let leader = world.bootstrap_cluster(3).await;

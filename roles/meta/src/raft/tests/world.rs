@@ -185,6 +185,20 @@ impl World {
         self.machines.borrow_mut().remove(&id);
     }
 
+    /// Copies the directory of a node that is down.
+    pub(super) fn copy_disk(&self, id: u64) -> TempDir {
+        let copy = tempfile::tempdir().expect("a directory");
+        for file in std::fs::read_dir(self.disks.borrow()[&id].path()).expect("a directory") {
+            let file = file.expect("a file");
+            std::fs::copy(file.path(), copy.path().join(file.file_name())).expect("a copy");
+        }
+        copy
+    }
+
+    pub(super) fn replace_disk(&self, id: u64, disk: TempDir) {
+        self.disks.borrow_mut().insert(id, Rc::new(disk));
+    }
+
     pub(super) fn node(&self, id: u64) -> Rc<Node> {
         Rc::clone(&self.nodes.borrow()[&id])
     }

@@ -219,8 +219,8 @@ fn a_leader_drops_impossible_responses() {
             (at(9), HigherVote(Vote::new(TERM + 1, ME)), true),
             (at(9), Conflict, true),
             (at(7), Success, true),
-            // The follower has lost an entry that it acknowledged.
-            (at(7), Conflict, false),
+            // The follower has lost an entry that it acknowledged, and must get it again.
+            (at(7), Conflict, true),
             (at(8), Conflict, true),
         ] {
             let what = format!("{response:?} after {prev:?}");
