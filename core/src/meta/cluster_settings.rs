@@ -57,7 +57,7 @@ pub(super) fn importer_id() -> DataInfoId {
 }
 
 /// The id under which the leader records the nodes that are expected back.
-pub(super) fn absent_nodes_id() -> DataInfoId {
+pub(crate) fn absent_nodes_id() -> DataInfoId {
     DataInfoId::new("cluster.absent_nodes", "", STORE_GROUP)
 }
 

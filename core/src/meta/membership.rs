@@ -34,6 +34,7 @@ use crate::limits;
 use crate::machine::{Instant, Machine, Now};
 use crate::model::names::NodeId;
 
+pub(crate) use absent::lacks_session_node;
 pub use absent::{AbsentNode, forget_absent_node};
 pub use cores::CoreWatch;
 pub use event::{Action, Event, LocalStatus, Notice, Source};

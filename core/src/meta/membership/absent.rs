@@ -45,3 +45,11 @@ pub fn forget_absent_node(settings: &MetaState, node: NodeId) -> MetaCommand {
     nodes.retain(|absent| absent.node.id != node);
     store(settings, &nodes)
 }
+
+/// Whether a session node has failed and is expected back. It may be cut off with its clients.
+pub(crate) fn lacks_session_node(settings: &MetaState) -> bool {
+    let nodes = load(settings);
+    nodes
+        .iter()
+        .any(|it| it.has_failed && it.node.roles.session)
+}

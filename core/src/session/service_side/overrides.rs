@@ -8,6 +8,7 @@ use crate::data::Data;
 use crate::gateway::{Guard, Principal};
 use crate::limits;
 use crate::machine::Instant;
+use crate::meta::membership::lacks_session_node;
 use crate::meta::overrides::{self, Author, Override, OverrideEnds, ServiceOverrides};
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::{Publisher, Publishers};
@@ -113,8 +114,9 @@ impl HomeOverrides {
             let reloaded = Guard::default().reloaded(&context.meta);
             reloaded.unwrap_or_default()
         });
-        // An isolated node cannot know which instances have registered elsewhere.
-        let counts_absences = !context.is_isolated && !context.meta.is_expiry_paused();
+        // Neither side of a partition knows which instances are registered on the other.
+        let is_partitioned = context.is_isolated || lacks_session_node(&context.meta);
+        let counts_absences = !is_partitioned && !context.meta.is_expiry_paused();
         let unpublished = Publishers::default();
         self.ends.begin_review();
         for (service, overrides) in &self.services {

@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use crate::cluster::link::{Advertised, Roles};
 use crate::limits;
 use crate::meta::MetaCommand;
+use crate::meta::cluster::NodeRecord;
+use crate::meta::cluster_settings::absent_nodes_id;
+use crate::meta::membership::AbsentNode;
 use crate::model::names::{NodeId, mix};
 use crate::session::ClosedBy;
 use crate::session::tests::overrides::{offline, put_override};
@@ -95,6 +99,48 @@ fn only_an_owner_that_is_not_isolated_ends_an_override() {
 
         assert_eq!(cluster.ending_nodes, expected);
     }
+}
+
+#[test]
+fn an_override_outlasts_a_partition_that_hides_its_instance() {
+    let record = |version, nodes: &[AbsentNode]| MetaCommand::Put {
+        data_info_id: absent_nodes_id(),
+        version,
+        value: serde_json::to_string(nodes).unwrap().into(),
+    };
+    let node = NodeRecord {
+        id: A,
+        incarnation: 7,
+        name: "a".into(),
+        roles: Roles::ALL,
+        advertised: Advertised {
+            links: "10.0.0.1:9614".into(),
+            clients: None,
+        },
+        zone: "zone".into(),
+        weight: 1,
+        version: "1".into(),
+        has_previous_data: true,
+    };
+    let absent = AbsentNode {
+        node,
+        since_ms: 0,
+        has_failed: true,
+    };
+    let (mut cluster, ..) = watching();
+    let publisher = cluster.open(A);
+    cluster.publish(publisher, "c:1", 1);
+    cluster.apply(B, offline("c:1"));
+
+    cluster.isolate(A);
+    cluster.remove(A);
+    cluster.apply(B, record(1, &[absent]));
+    cluster.advance(5 * limits::OVERRIDE_TTL);
+    assert_eq!(cluster.ending_nodes, []);
+
+    cluster.apply(B, record(2, &[]));
+    cluster.advance(limits::OVERRIDE_TTL + limits::OVERRIDE_END_RETRY);
+    assert_eq!(cluster.ending_nodes.first(), Some(&B));
 }
 
 /// The changes of the settings, and how many of them each node has applied.
