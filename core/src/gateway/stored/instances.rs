@@ -8,6 +8,7 @@ use crate::limits;
 use crate::meta::MetaState;
 use crate::model::names::DataInfoId;
 use crate::protocol::nacos::PersistentInstance;
+use crate::protocol::nacos::instance::DEFAULT_CLUSTER;
 
 use super::author::Author;
 
@@ -65,6 +66,26 @@ impl AddressRecords {
             records.extend(record.map(|record| (id, record)));
         }
         Self { records, free }
+    }
+
+    /// Like [`Self::load`], but takes the other clusters if the default one has no such instance. SDKs
+    /// send the default name for a call that names none.
+    pub(super) fn find(of: &PersistentInstance, meta: &MetaState) -> Self {
+        let mut found = Self::load(of, meta);
+        if found.records.is_empty() && of.instance.cluster == DEFAULT_CLUSTER {
+            let (ip, port, service) = (&of.instance.ip, of.instance.port, of.service.id());
+            let part_of_id = format!("{ip}#{port}#");
+            let all = meta.values_in(PersistentInstance::STORAGE_GROUP);
+            let likely = all.filter(|(id, _)| id.data_id().contains(&part_of_id));
+            let records =
+                likely.filter_map(|(id, _)| Some((id.clone(), InstanceRecord::load(id, meta)?)));
+            found.records.extend(records.filter(|(_, record)| {
+                let stored = &record.persistent;
+                (&stored.instance.ip, stored.instance.port) == (ip, port)
+                    && stored.service.id() == service
+            }));
+        }
+        found
     }
 
     /// The id for a registration: that of the author's own instance, of a keyless one, a free one,

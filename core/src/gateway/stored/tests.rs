@@ -406,3 +406,29 @@ fn an_instance_whose_home_has_changed_is_dropped_after_a_delay() {
     assert_eq!(node.round(), ["expire -"]);
     assert!(node.listing.is_empty());
 }
+
+#[test]
+fn a_deregistration_without_a_cluster_finds_the_own_instance_at_its_address_in_any_cluster() {
+    let mut node = Node::with_keys(&["a", "b"]);
+    for address in [AT, "110.0.0.7:80", "10.0.0.7:8080"] {
+        let mut persistent = instance(address);
+        persistent.instance.cluster = "east".to_owned();
+        node.store(&key("a"), &StoredChange::Register(persistent));
+    }
+    node.effects();
+    let mut of_other_cluster = instance(AT);
+    of_other_cluster.instance.cluster = "west".to_owned();
+    node.store(&key("a"), &StoredChange::Deregister(of_other_cluster));
+    let mut of_other_service = instance(AT);
+    of_other_service.service.name = "cart".to_owned();
+
+    node.store(&operator(), &StoredChange::Deregister(of_other_service));
+    assert_eq!(
+        node.write(&key("b"), &deregister(AT)),
+        Err(RefusalKind::Denied)
+    );
+    assert!(node.effects().is_empty());
+
+    node.store(&key("a"), &deregister(AT));
+    assert_eq!(node.effects(), ["unpublish a"]);
+}

@@ -133,10 +133,12 @@ impl StoredWriter {
                 self.put(id, persistent.value(Some(author)), meta)
             }
             StoredChange::Deregister(persistent) => {
-                let records = AddressRecords::load(persistent, meta);
+                let records = AddressRecords::find(persistent, meta);
                 Ok(match &records.changeable_by(author, guard)?[..] {
                     [] => WriteStep::Done,
-                    [(id, _)] => WriteStep::Finish(removal(id, meta)),
+                    [(id, only)] if only.persistent.is_at_same_address(persistent) => {
+                        WriteStep::Finish(removal(id, meta))
+                    }
                     [(id, _), ..] => WriteStep::Prepare(removal(id, meta)),
                 })
             }
