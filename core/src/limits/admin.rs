@@ -91,8 +91,6 @@ pub const SETTINGS_BYTES_MAX: usize = PROVIDED_BYTES_MAX
     + (4 << 10);
 /// Maximum number of addresses in the list of `grayOpen`, and in that of `reduce`.
 pub const ADDRESS_LIST_MAX: usize = 10_000;
-/// How often a request tries to change such a list while other requests change it too.
-pub const ADDRESS_LIST_ATTEMPTS_MAX: usize = 64;
 /// How long `checkVersion` waits for the session nodes, as in SOFARegistry 6.x.
 pub const CHECK_VERSION_WAIT: Duration = Duration::from_secs(3);
 /// How often it asks them.

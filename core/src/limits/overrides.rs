@@ -14,8 +14,6 @@ pub const OVERRIDE_REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 pub const OVERRIDE_ENDS_IN_FLIGHT_MAX: usize = 8;
 /// Delay before the removal of an override is requested again.
 pub const OVERRIDE_END_RETRY: Duration = Duration::from_secs(5);
-/// How long a change is tried again while other changes of the same override get ahead of it.
-pub const OVERRIDE_CONFLICT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Changes of the overrides or settings of one service that follow each other within this time are
 /// pushed together.
 pub const LIST_REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(10);

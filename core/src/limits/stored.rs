@@ -11,7 +11,7 @@ pub const QUEUED_REQUESTS_PER_ADDRESS_MAX: usize = 2_048;
 pub const QUEUED_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of keys that store a persistent instance at one address of a service.
 pub const NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX: usize = 8;
-/// Maximum number of commands for one write of a persistent instance or of service settings: one for
+/// Maximum number of commands for one change of a setting or of a persistent instance: one for
 /// each instance that makes room, and for each concurrent write of the same value that wins.
 pub const STORED_WRITE_STEPS_MAX: usize = 256;
 /// How long a node keeps publishing a persistent instance that has a new home.

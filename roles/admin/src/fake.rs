@@ -63,6 +63,8 @@ pub(super) struct FakeNode {
     pub(super) large_response_permit: LargeResponsePermit,
     /// Its cluster; `None` for a single node.
     pub(super) cluster: RefCell<Option<ClusterFacts>>,
+    /// What other nodes have committed, and this one applies before its next proposal.
+    pub(super) unapplied: RefCell<Vec<MetaCommand>>,
     /// What its peers answer, in the order of the queries; after that they do not respond.
     pub(super) peer_answers: RefCell<Vec<String>>,
 }
@@ -163,6 +165,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         yields: Cell::default(),
         large_response_permit: LargeResponsePermit::default(),
         cluster: RefCell::default(),
+        unapplied: RefCell::default(),
         peer_answers: RefCell::default(),
     }
 }
@@ -527,6 +530,9 @@ impl AdminNode for Rc<FakeNode> {
     }
 
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {
+        for earlier in self.unapplied.take() {
+            self.apply(earlier).expect("it was committed");
+        }
         let applied = self.apply(command);
         let proposed = applied.map(|applied| ProposalOutcome {
             applied,

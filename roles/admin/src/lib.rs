@@ -25,6 +25,7 @@ pub mod overrides;
 mod peer_query;
 mod routes;
 mod server;
+pub mod settings;
 mod survey;
 
 #[cfg(test)]

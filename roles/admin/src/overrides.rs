@@ -8,21 +8,21 @@ mod listing;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-use rollcall_core::gateway::stored::StoredWriter;
 use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind};
 use rollcall_core::history::Cause;
 use rollcall_core::limits;
 use rollcall_core::meta::overrides::{
     self, Author, Edits, EffectiveInstance, Ending, Override, OverrideChange, OverrideRefusal,
 };
-use rollcall_core::meta::{MetaCommand, MetaRefusal, MetaState, RegistrationSide};
+use rollcall_core::meta::{MetaCommand, MetaState, RegistrationSide};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::executor::rt;
 
 use super::audit_change;
 use super::history::OverrideNote;
-use super::node::{AdminNode, ProposalError};
+use super::node::AdminNode;
+use super::settings;
 use listing::Occupancy;
 
 pub(super) use listing::answer;
@@ -50,10 +50,14 @@ pub(crate) async fn change(
     let occupancy = listing::occupancy(node, service, address, added.metadata_bytes()).await?;
     let id = overrides::id(service, address);
     let decide = |settings: &MetaState| decide(settings, caller, &id, change, &occupancy);
-    // Only a write proves that this node has seen the latest change through another node.
+    // The note needs the override as it was just before the change.
     let writes = matches!(decide(&node.meta()), Ok(Some(_)));
     if !writes {
-        catch_up(node).await?;
+        let caught_up = settings::catch_up(node).await;
+        caught_up.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?;
+        if decide(&node.meta())?.is_none() {
+            return Ok(false);
+        }
     }
     let note = OverrideNote::begin(node, service, address, change).await;
     let has_changed = commit(node, decide).await?;
@@ -191,41 +195,13 @@ fn decide(
     Ok(command)
 }
 
-/// Proposes what `decide` returns, and decides again while other changes get ahead of it. Returns
-/// whether a command was committed.
+/// Returns whether a command was committed.
 async fn commit(
     node: &dyn AdminNode,
     decide: impl Fn(&MetaState) -> Result<Option<MetaCommand>, Refusal>,
 ) -> Result<bool, Refusal> {
-    let until = node.monotonic() + limits::OVERRIDE_CONFLICT_TIMEOUT;
-    loop {
-        let Some(command) = decide(&node.meta())? else {
-            return Ok(false);
-        };
-        match node.propose(command).await {
-            Ok(_) => return Ok(true),
-            Err(ProposalError::Refused(MetaRefusal::NotNewer { .. })) => {}
-            Err(error) if error.is_over_limit() => {
-                return Err(Refusal::new(RefusalKind::TooLarge, error.to_string()));
-            }
-            Err(error) => return Err(Refusal::new(RefusalKind::Unavailable, error.to_string())),
-        }
-        if node.monotonic() >= until {
-            let message = "too many concurrent changes of this instance; retry";
-            return Err(Refusal::new(RefusalKind::Busy, message));
-        }
-    }
-}
-
-/// Waits until this node has applied every change that any node has acknowledged.
-async fn catch_up(node: &dyn AdminNode) -> Result<(), Refusal> {
-    if node.cluster().is_none() {
-        return Ok(());
-    }
-    match node.propose(StoredWriter::barrier()).await {
-        Ok(_) | Err(ProposalError::Refused(_)) => Ok(()),
-        Err(error) => Err(Refusal::new(RefusalKind::Unavailable, error.to_string())),
-    }
+    let updated = settings::update(node, |state| decide(state).map(Into::into)).await;
+    updated.map_err(|error| error.to_refusal(RefusalKind::TooLarge))?
 }
 
 fn check_client(settings: &MetaState, client: IpAddr) -> Result<(), Refusal> {

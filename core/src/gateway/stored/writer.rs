@@ -85,6 +85,12 @@ pub enum WriteStep {
     Done,
 }
 
+impl From<Option<MetaCommand>> for WriteStep {
+    fn from(command: Option<MetaCommand>) -> Self {
+        command.map_or(Self::Done, Self::Finish)
+    }
+}
+
 /// Decides the writes of one node.
 #[derive(Debug, Default)]
 pub struct StoredWriter {

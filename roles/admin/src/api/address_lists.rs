@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::limits;
-use rollcall_core::meta::MetaRefusal;
 use rollcall_core::meta::address_lists::AddressList;
+use rollcall_core::meta::{MetaRefusal, MetaState};
 
 use crate::node::AdminNode;
 use crate::node::split_refusal;
+use crate::settings::{self, UpdateError};
 
 /// Applies `change` to the list, again if another change came first. Writes nothing if the list
 /// stays the same.
@@ -17,18 +17,16 @@ pub(super) async fn update(
     list: AddressList,
     change: impl Fn(&mut Vec<IpAddr>),
 ) -> Result<Result<(), MetaRefusal>, ApiError> {
-    for _ in 0..limits::ADDRESS_LIST_ATTEMPTS_MAX {
-        let mut ips = list.read(&node.meta());
+    let decide = |state: &MetaState| {
+        let mut ips = list.read(state);
         change(&mut ips);
-        let Some(command) = list.replace(&node.meta(), ips) else {
-            return Ok(Ok(()));
-        };
-        match split_refusal(node.propose(command).await)? {
-            Err(MetaRefusal::NotNewer { .. }) => {}
-            outcome => return Ok(outcome.map(drop)),
-        }
+        Ok(list.replace(state, ips).into())
+    };
+    match settings::update(node, decide).await {
+        Ok(decided) => Ok(decided.map(drop)),
+        Err(UpdateError::Proposal(error)) => split_refusal(Err(error)),
+        Err(error) => Err(ApiError::Unavailable {
+            why: error.to_string(),
+        }),
     }
-    Err(ApiError::Unavailable {
-        why: "too many concurrent requests change this list; retry".into(),
-    })
 }

@@ -1,16 +1,16 @@
 //! Commits and audits the changes of namespaces and switches.
 
 use rollcall_base::runtime::messages::catalog::{NamespaceChange, ToolError, ToolErrorCode};
+use rollcall_core::gateway::stored::WriteStep;
 use rollcall_core::gateway::{Refusal, RefusalKind};
-use rollcall_core::limits;
-use rollcall_core::meta::{MetaCommand, MetaRefusal, MetaState, nacos_switches, namespaces};
+use rollcall_core::meta::{MetaCommand, MetaState, nacos_switches, namespaces};
 use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
 use rollcall_core::protocol::nacos::tools::namespace_name;
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_core::protocol::nacos::tools::switches::NacosSwitch;
 
 use crate::audit_change;
-use crate::node::ProposalError;
+use crate::settings;
 
 use super::context::{Context, Pieces};
 use super::namespaces::find;
@@ -47,6 +47,8 @@ pub(super) async fn change_namespace(
             commit(context, "create namespace", &params, decide).await?;
         }
         NamespaceChange::Edit(info) => {
+            let caught_up = settings::catch_up(context.node).await;
+            caught_up.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?;
             let is_created = namespaces::is_created(&context.node.meta(), id);
             // As in Nacos, an edit of the default namespace or of an unknown one has no effect.
             if is_created || id != PUBLIC_NAMESPACE && find(context, id).await?.is_some() {
@@ -67,7 +69,7 @@ fn put(settings: &MetaState, id: &str, info: &NamespaceInfo) -> Result<MetaComma
     command.map_err(|full| Refusal::new(RefusalKind::Busy, full.to_string()).into())
 }
 
-/// Commits the command that `decide` returns, and asks again if another change came first.
+/// Commits and audits the command that `decide` returns.
 async fn commit(
     context: &Context<'_>,
     action: &str,
@@ -81,18 +83,11 @@ async fn commit(
         None => "anonymous".to_owned(),
     };
     let who = format!("{who} over {}", caller.protocol.as_str());
-    for _ in 0..limits::STORED_WRITE_STEPS_MAX {
-        let command = decide(&node.meta())?;
-        let failure = match node.propose(command).await {
-            Err(ProposalError::Refused(MetaRefusal::NotNewer { .. })) => continue,
-            result => result.err().map(|error| error.to_string()),
-        };
-        audit_change(action, params, &who, Some(caller.peer), failure.as_deref());
-        return match failure {
-            Some(why) => Err(Refusal::new(RefusalKind::Unavailable, why).into()),
-            None => Ok(()),
-        };
-    }
-    let message = "too many concurrent changes; retry";
-    Err(Refusal::new(RefusalKind::Busy, message).into())
+    let failure = match settings::update(node, |state| decide(state).map(WriteStep::Finish)).await {
+        Ok(decided) => decided.map(|_| None)?,
+        Err(error) => Some(error.to_refusal(RefusalKind::Unavailable)),
+    };
+    let why = failure.as_ref().map(|it| it.message.as_str());
+    audit_change(action, params, &who, Some(caller.peer), why);
+    failure.map_or(Ok(()), |it| Err(it.into()))
 }

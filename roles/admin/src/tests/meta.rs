@@ -267,3 +267,19 @@ fn sessions_stop_only_after_pushing_was_stopped() {
         StatusCode::BAD_REQUEST
     );
 }
+
+#[test]
+fn a_lagging_node_does_not_take_a_change_for_one_without_effect() {
+    use rollcall_core::meta::address_lists::AddressList::GrayOpen;
+
+    let node = golden();
+    node.cluster.replace(Some(crate::fake::two_nodes()));
+    let opened = GrayOpen.replace(&node.meta.borrow(), vec![[10, 0, 0, 7].into()]);
+    node.unapplied.replace(Vec::from_iter(opened));
+
+    let seen = TestPort::of(&node, META).post("/stopPushDataSwitch/grayOpen", r#"{"ips":[]}"#);
+
+    assert!(seen.is_ok("application/json", SUCCESS));
+    assert!(node.unapplied.borrow().is_empty());
+    assert!(GrayOpen.read(&node.meta.borrow()).is_empty());
+}

@@ -2,13 +2,11 @@
 
 use std::cell::{Cell, RefCell, RefMut};
 
-use rollcall_admin::{AdminNode, ProposalError, audit_change, overrides};
+use rollcall_admin::{audit_change, overrides, settings};
 use rollcall_base::runtime::messages::StoreRequest;
 use rollcall_core::auth::AccessKey;
-use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
+use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter};
 use rollcall_core::gateway::{Refusal, RefusalKind};
-use rollcall_core::limits;
-use rollcall_core::meta::MetaRefusal;
 
 use super::Control;
 use super::config_writes::audited_name;
@@ -56,42 +54,13 @@ impl Control {
     }
 
     async fn commit_stored(&self, write: &StoredWrite) -> Result<(), Refusal> {
-        let mut is_caught_up = self.member.get().is_none();
-        for _ in 0..limits::STORED_WRITE_STEPS_MAX {
-            let (command, is_last) = match self.next_step(write) {
-                Ok(WriteStep::Finish(command)) => (command, true),
-                Ok(WriteStep::Prepare(command)) => (command, false),
-                // The client's previous write may have gone through another node.
-                _ if !is_caught_up => (StoredWriter::barrier(), false),
-                Ok(WriteStep::Done) => return Ok(()),
-                Err(refusal) => {
-                    if matches!(refusal.kind, RefusalKind::Busy | RefusalKind::TooLarge) {
-                        self.refused_settings.update(|count| count + 1);
-                    }
-                    return Err(refusal);
-                }
-            };
-            match self.propose(command).await {
-                // A removal of nothing proves only that this node has now seen every earlier write.
-                Ok(it) if is_last && (is_caught_up || it.applied.provided.is_some()) => {
-                    return Ok(());
-                }
-                Ok(_) | Err(ProposalError::Refused(MetaRefusal::NotNewer { .. })) => {}
-                Err(error) if error.is_over_limit() => {
-                    return Err(Refusal::new(RefusalKind::Busy, error.to_string()));
-                }
-                Err(error) => {
-                    return Err(Refusal::new(RefusalKind::Unavailable, error.to_string()));
-                }
+        let updated = settings::update(self, |state| self.writer().step(write, state)).await;
+        let decided = updated.map_err(|error| error.to_refusal(RefusalKind::Busy))?;
+        decided.map(drop).inspect_err(|refusal| {
+            if matches!(refusal.kind, RefusalKind::Busy | RefusalKind::TooLarge) {
+                self.refused_settings.update(|count| count + 1);
             }
-            is_caught_up = true;
-        }
-        let message = "too many concurrent changes of this instance or service; retry";
-        Err(Refusal::new(RefusalKind::Busy, message))
-    }
-
-    fn next_step(&self, write: &StoredWrite) -> Result<WriteStep, Refusal> {
-        self.writer().step(write, &self.settings.state())
+        })
     }
 
     /// The writer, with the current access keys.

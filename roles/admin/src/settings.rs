@@ -1,0 +1,77 @@
+//! Changes a setting on the basis of its current value.
+//!
+//! This node may not have applied a change that another has acknowledged. A command carries the version
+//! that it is based on, so it proves its own decision. Any other outcome needs a Raft barrier.
+
+use rollcall_core::gateway::stored::{StoredWriter, WriteStep};
+use rollcall_core::gateway::{Refusal, RefusalKind};
+use rollcall_core::limits;
+use rollcall_core::meta::{MetaCommand, MetaRefusal, MetaState};
+
+use crate::node::{AdminNode, ProposalError};
+
+/// Why a change that was decided is not known to be applied.
+#[derive(Debug, thiserror::Error)]
+pub enum UpdateError {
+    /// A proposal has failed.
+    #[error(transparent)]
+    Proposal(#[from] ProposalError),
+    /// Other changes kept getting ahead of it.
+    #[error("too many concurrent changes of this setting; retry")]
+    Contended,
+}
+
+impl UpdateError {
+    /// The refusal for a client. `over_limit` is its kind if the store is full.
+    pub fn to_refusal(&self, over_limit: RefusalKind) -> Refusal {
+        let kind = match self {
+            Self::Proposal(error) if error.is_over_limit() => over_limit,
+            Self::Proposal(_) => RefusalKind::Unavailable,
+            Self::Contended => RefusalKind::Busy,
+        };
+        Refusal::new(kind, self.to_string())
+    }
+}
+
+/// Commits what `decide` returns, and asks again if another change came first. Returns whether a final
+/// command was committed, or the error of `decide`.
+pub async fn update<E>(
+    node: &dyn AdminNode,
+    decide: impl Fn(&MetaState) -> Result<WriteStep, E>,
+) -> Result<Result<bool, E>, UpdateError> {
+    let mut is_caught_up = false;
+    for _ in 0..limits::STORED_WRITE_STEPS_MAX {
+        let step = decide(&node.meta());
+        let was_caught_up = std::mem::replace(&mut is_caught_up, true);
+        let (command, is_last) = match step {
+            Ok(WriteStep::Finish(command)) => (command, true),
+            Ok(WriteStep::Prepare(command)) => (command, false),
+            _ if !was_caught_up => {
+                catch_up(node).await?;
+                continue;
+            }
+            outcome => return Ok(outcome.map(|_| false)),
+        };
+        // A removal of nothing proves only that this node has now seen every earlier write.
+        let is_conclusive = was_caught_up || !matches!(command, MetaCommand::Remove { .. });
+        match node.propose(command).await {
+            Ok(it) if is_last && (is_conclusive || it.applied.provided.is_some()) => {
+                return Ok(Ok(true));
+            }
+            Ok(_) | Err(ProposalError::Refused(MetaRefusal::NotNewer { .. })) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(UpdateError::Contended)
+}
+
+/// Waits until this node has applied every change that any node has acknowledged.
+pub(crate) async fn catch_up(node: &dyn AdminNode) -> Result<(), ProposalError> {
+    if node.cluster().is_none() {
+        return Ok(());
+    }
+    match node.propose(StoredWriter::barrier()).await {
+        Ok(_) | Err(ProposalError::Refused(_)) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
