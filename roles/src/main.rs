@@ -104,10 +104,11 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
             print(open(flags, admin)?.last_ref_time(scale, json)?)
         }
         Command::Backup {
+            allow_stale,
             without_configs,
             admin,
             ..
-        } => print(backup::back_up(&open(flags, admin)?, !without_configs)?),
+        } => back_up(&open(flags, admin)?, !without_configs, allow_stale),
         Command::Restore {
             file,
             without_configs,
@@ -270,6 +271,13 @@ fn open_session(flags: Flags, node: SessionArgs) -> Result<CommandClient, Error>
 
 fn open_all(flags: Flags, node: SessionArgs) -> Result<Nodes, Error> {
     connect::open_all(flags, &node.http, Listener::Session).map(Nodes::new)
+}
+
+fn back_up(client: &CommandClient, with_configs: bool, allow_stale: bool) -> Result<(), Error> {
+    print(match allow_stale {
+        true => backup::back_up_stale(client, with_configs)?,
+        false => backup::back_up(client, with_configs)?,
+    })
 }
 
 fn run_tls_command(subcommand: TlsCommand) -> Result<Output, Error> {

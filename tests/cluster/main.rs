@@ -18,6 +18,7 @@ mod commands;
 mod config_admin;
 mod config_api;
 mod config_store;
+mod cut_off;
 mod data_centers;
 mod disconnects;
 mod dns;

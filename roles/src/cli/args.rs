@@ -207,6 +207,9 @@ pub enum Command {
         /// Omit the configuration entries
         #[arg(long)]
         without_configs: bool,
+        /// Succeed even if the node has no Raft leader and may lack recent changes
+        #[arg(long)]
+        allow_stale: bool,
         /// Accepted for consistency; the output is always JSON
         #[arg(long)]
         json: bool,

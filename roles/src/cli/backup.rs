@@ -27,7 +27,16 @@ const KEY_BATCH_BYTES_MAX: usize = 64 << 10;
 
 /// The node's backup. It is received whole first, so that a failure prints nothing.
 pub fn back_up(client: &CommandClient, with_configs: bool) -> Result<Output, StatusError> {
-    let query = if with_configs { "" } else { "?configs=false" };
+    fetch(client, if with_configs { "" } else { "?configs=false" })
+}
+
+/// Like [`back_up`], also if the node may lack recent changes.
+pub fn back_up_stale(client: &CommandClient, with_configs: bool) -> Result<Output, StatusError> {
+    let configs = if with_configs { "" } else { "&configs=false" };
+    fetch(client, &format!("?stale=true{configs}"))
+}
+
+fn fetch(client: &CommandClient, query: &str) -> Result<Output, StatusError> {
     let json = client.request("GET", &format!("{BACKUP}{query}"), "")?;
     let sections: BTreeMap<String, Vec<IgnoredAny>> = client.parse(&json)?;
     if sections.contains_key(OMITTED) {

@@ -24,6 +24,7 @@ use crate::auth::audit::with_detail;
 use crate::configs::import::audit_detail;
 use crate::configs::record::{self, ConfigRecord};
 use crate::node::AdminNode;
+use crate::settings;
 
 /// How much of a backup is encoded at a time.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -63,8 +64,13 @@ struct DisabledClient {
     app: Option<String>,
 }
 
-/// `GET /api/operators?configs=`: the settings as they are now, encoded while they are sent.
+/// `GET /api/operators?configs=&stale=`: the settings as they are now, encoded while they are sent.
 pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    if call.params.boolean("stale")? != Some(true) {
+        check_current(node).await.map_err(|why| ApiError::Unavailable {
+            why: format!("this node may lack recent changes ({why}); use another node, or pass --allow-stale (stale=true over HTTP)"),
+        })?;
+    }
     let configs = included_configs(node, call)?;
     let (values, clients) = {
         let meta = node.meta();
@@ -106,6 +112,15 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         Ok(())
     });
     Ok(reply::typed_body(reply::JSON, body.await?))
+}
+
+async fn check_current(node: &dyn AdminNode) -> Result<(), String> {
+    // Until a node has joined, it has only the settings that it had saved.
+    if node.cluster().is_some_and(|it| !it.is_up_to_date) {
+        return Err("it has not joined its cluster".to_owned());
+    }
+    let caught_up = settings::catch_up(node).await;
+    caught_up.map_err(|_| "a majority of the meta nodes has not confirmed its state".to_owned())
 }
 
 /// All configuration entries, or an empty store if the caller asks for none. A backup never has only
