@@ -99,11 +99,24 @@ impl LeaseStore {
     }
 
     /// The keys that differ from `key` at most in the cluster.
-    pub(super) fn find_in_any_cluster(&self, mut key: LeaseKey) -> Vec<Arc<LeaseKey>> {
+    pub(super) fn find_in_any_cluster(&self, key: LeaseKey) -> Vec<Arc<LeaseKey>> {
+        self.in_any_cluster(key)
+            .map(|(it, _)| Arc::clone(it))
+            .collect()
+    }
+
+    /// The highest stamp of those leases, or 0.
+    pub(super) fn highest_stamp_in_any_cluster(&self, key: LeaseKey) -> u64 {
+        self.in_any_cluster(key)
+            .fold(0, |highest, (_, it)| highest.max(it.stamp))
+    }
+
+    fn in_any_cluster(&self, mut key: LeaseKey) -> impl Iterator<Item = (&Arc<LeaseKey>, &Lease)> {
         key.cluster = Arc::default();
-        let following = self.leases.range::<LeaseKey, _>(&key..).map(|(it, _)| it);
-        let found = following.take_while(|it| it.client == key.client && it.service == key.service);
-        found.cloned().collect()
+        let following = self.leases.range::<LeaseKey, _>(&key..);
+        let found = following
+            .take_while(move |(it, _)| it.client == key.client && it.service == key.service);
+        found.map(|(key, lease)| (key, &**lease))
     }
 
     /// The stored key that equals `key`, after adding the lease if there is none.

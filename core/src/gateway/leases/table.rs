@@ -154,6 +154,9 @@ impl LeaseTable {
         if !is_renewal && self.publishing.len() >= limits::LEASE_CALLS_MAX {
             return Some(Err(super::too_many_requests()));
         }
+        // The lease in another cluster that this one replaces may have a stamp ahead of the clock.
+        let highest = self.store.highest_stamp_in_any_cluster(key.clone());
+        let stamp = write.stamp.max(highest);
         let ended = existing.is_none().then(|| self.ended.stamp_of(&key));
         let placement = self.homes.place(&key.client.subject);
         let key = self.store.find_or_insert(key, || Lease {
@@ -163,7 +166,7 @@ impl LeaseTable {
         self.store.update(&key, |lease| {
             lease.holder = write.caller.clone();
             lease.terms = terms.clone();
-            lease.renew(now, write.stamp);
+            lease.renew(now, stamp);
         });
         let interval_ms = terms.interval_ms;
         if is_renewal {

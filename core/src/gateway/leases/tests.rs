@@ -139,6 +139,20 @@ fn an_address_has_one_instance_whichever_cluster_a_request_names() {
 }
 
 #[test]
+fn an_instance_moves_to_another_cluster_right_after_a_burst_of_heartbeats() {
+    let mut node = TestCluster::new(1);
+    let [east, west] = ["10.0.0.7:80?nacos.cluster=E", "10.0.0.7:80?nacos.cluster=W"];
+    node.send(1, register(east));
+    for _ in 0..10 {
+        node.send(1, beat(east, LIGHT));
+    }
+
+    node.send(1, register(west));
+
+    assert_eq!(node.texts(), [west]);
+}
+
+#[test]
 fn a_heartbeat_makes_an_instance_healthy_that_was_registered_as_unhealthy() {
     let mut node = TestCluster::new(1);
     node.send(1, register(UNHEALTHY));
