@@ -136,7 +136,7 @@ fn a_client_that_comes_back_is_served_until_the_cluster_heals() {
 }
 
 #[test]
-fn http_clients_are_refused_for_a_while_and_lose_nothing() {
+fn http_providers_are_sent_on_until_the_partition_ends_and_lose_nothing() {
     let site = Site::new(false);
     let send = |method, path: &str| http::request(site.nodes[2].nacos(), method, path, None);
     // Shorter than the time for which renewals are refused.
@@ -152,14 +152,21 @@ fn http_clients_are_refused_for_a_while_and_lose_nothing() {
     eventually("renewals are refused", || renew() == 503);
     assert_eq!(register().body, "ok", "first requests are served");
     assert_eq!((beat().status, poll()), (503, 503));
-    eventually("renewals succeed again", || {
+    eventually("polls succeed again", || {
         let list = send("GET", "/v1/services/leased").json();
         assert_eq!(list["providers"][0]["value"], "10.0.0.1:80", "{list}");
-        beat();
-        renew() == 200
+        assert_eq!((renew(), beat().status), (503, 503));
+        poll() == 200
     });
-    assert_eq!(beat().json()["code"], 10_200);
-    assert_eq!(poll(), 200);
+    assert_eq!((renew(), beat().status), (503, 503));
+    let list = send("GET", "/nacos/v1/ns/instance/list?serviceName=beating").json();
+    assert_eq!(list["hosts"][0]["healthy"], true, "{list}");
+
+    site.heal();
+
+    eventually("renewals succeed again", || {
+        (renew(), beat().status) == (200, 200)
+    });
 }
 
 #[test]
