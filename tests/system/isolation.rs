@@ -167,6 +167,9 @@ fn http_providers_are_sent_on_until_the_partition_ends_and_lose_nothing() {
     eventually("renewals succeed again", || {
         (renew(), beat().status) == (200, 200)
     });
+    // The instance sent no heartbeat while the cluster healed, so it may have expired.
+    assert_eq!(register().body, "ok");
+    assert_eq!(beat().json()["code"], 10_200);
 }
 
 #[test]
