@@ -32,14 +32,17 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// Has the leader remove a voter. A node that removes itself hands over leadership first.
+    ///
+    /// It waits for a change that is in progress: a new voter sees itself as one before its change has ended.
     pub(crate) async fn remove_voter(&self, id: NodeId) -> Result<(), Declined> {
-        if id.0 == self.me {
-            self.step_down().await;
-        }
         let started_at = Instant::now();
         let mut removed = Err(Declined::NotLeader(None));
-        while matches!(removed, Err(Declined::NotLeader(_))) && started_at.elapsed() < JOIN_TIMEOUT
+        while matches!(removed, Err(Declined::NotLeader(_) | Declined::Busy))
+            && started_at.elapsed() < JOIN_TIMEOUT
         {
+            if id.0 == self.me {
+                self.step_down().await;
+            }
             removed = match self.leadership() {
                 Leadership::Leader { .. } => self.on_remove_voter(id.0).await,
                 Leadership::Follower(leader) => {

@@ -249,6 +249,21 @@ fn a_removed_leader_hands_over_and_any_node_can_remove_a_dead_voter() {
 }
 
 #[test]
+fn a_removal_waits_for_the_addition_that_is_in_progress() {
+    run(|world| async move {
+        let leader = world.bootstrap_cluster(3).await;
+        let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
+        world.boot(7, &address(7)).await;
+        world.halfway(leader, 7).await;
+
+        let removed = world.node(leader).remove_voter(NodeId(others[0])).await;
+
+        assert!(removed.is_ok(), "{removed:?}");
+        world.voters(leader, &[leader, others[1], 7]).await;
+    });
+}
+
+#[test]
 fn one_of_three_nodes_recovers_the_cluster_and_new_nodes_join() {
     run(|world| async move {
         let leader = world.bootstrap_cluster(3).await;
