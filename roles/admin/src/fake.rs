@@ -28,7 +28,7 @@ use super::node::{
     AdminNode, ClusterFacts, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase,
     Pending, ProposalError, ProposalOutcome, QueryError, Roles,
 };
-use super::peer_query::AdminPeerQuery;
+use super::peer_query::{AdminPeerQuery, PeerError};
 
 /// Rows of one core.
 #[derive(Default)]
@@ -511,10 +511,10 @@ impl AdminNode for Rc<FakeNode> {
         Box::pin(std::future::ready(None))
     }
 
-    fn query_peer(&self, _: NodeId, _: AdminPeerQuery) -> Pending<Option<Vec<u8>>> {
+    fn query_peer(&self, _: NodeId, _: AdminPeerQuery) -> Pending<Result<Vec<u8>, PeerError>> {
         let mut answers = self.peer_answers.borrow_mut();
         let answer = (!answers.is_empty()).then(|| answers.remove(0).into_bytes());
-        Box::pin(std::future::ready(answer))
+        Box::pin(std::future::ready(answer.ok_or(PeerError::TimedOut)))
     }
 
     fn set_state(&self, _: NodeId, _: NodeState) -> Pending<Result<(), ProposalError>> {

@@ -17,14 +17,18 @@ use rollcall_core::limits;
 use rollcall_core::model::names::Name;
 use rollcall_io::http::HttpResponse;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::gather;
-use super::node::{AdminNode, Roles};
-use super::peer_query::{AdminPeerQuery, HistoryQuery};
+use super::node::AdminNode;
+use super::peer_query::HistoryQuery;
+use super::peers::{ask_all, peer_queries};
 use super::survey::SurveyResults;
 
 pub(super) use notes::{OverrideNote, attributed};
+
+peer_queries! {
+    Search(filter: HistoryFilter) -> json(HistoryPage) = History(HistoryQuery::Search(filter));
+}
 
 /// The merged history of all nodes that answered.
 #[derive(Debug)]
@@ -88,8 +92,9 @@ pub(super) async fn search(
     node: &dyn AdminNode,
     filter: HistoryFilter,
 ) -> Result<ClusterHistory, String> {
-    let (query, limit) = (HistoryQuery::Search(filter.clone()), filter.limit);
-    let results = ask_all(node, |it| it.data, &query, search_here(node, filter)).await;
+    let limit = filter.limit;
+    let others = ask_all(node, |it| it.roles.data, Search(filter.clone()));
+    let results = SurveyResults::new(node, search_here(node, filter).await, others.await);
     if results.by_node.is_empty() {
         return Err(match node.facts().history {
             None => "the history is off; see [data] history_bytes_max".to_owned(),
@@ -141,39 +146,6 @@ async fn search_here(node: &dyn AdminNode, filter: HistoryFilter) -> Option<Hist
     // A core hands over its history before it counts. The files are worth reading even if it cannot.
     let _ = gather::counts(node).await;
     store.search(filter, node.cluster().is_none()).await
-}
-
-/// Asks all nodes with a role at once. `local` computes this node's answer.
-async fn ask_all<T: DeserializeOwned>(
-    node: &dyn AdminNode,
-    has_role: fn(Roles) -> bool,
-    query: &HistoryQuery,
-    local: impl Future<Output = Option<T>>,
-) -> SurveyResults<T> {
-    let cluster = node.cluster();
-    let me = cluster.as_ref().map(|it| it.node);
-    let nodes = cluster.iter().flat_map(|it| &it.nodes);
-    let others = nodes
-        .clone()
-        .filter(|it| Some(it.id) != me && has_role(it.roles));
-    let ask = |id| node.query_peer(id, AdminPeerQuery::History(query.clone()));
-    let pending: Vec<_> = others.map(|it| (it.name.clone(), ask(it.id))).collect();
-    let own_name = nodes.clone().find(|it| Some(it.id) == me);
-    let own_name = own_name.map_or_else(Name::default, |it| it.name.clone());
-    let mut answers = vec![(own_name, local.await)];
-    for (name, answer) in pending {
-        let answer = answer.await.and_then(|it| serde_json::from_slice(&it).ok());
-        answers.push((name, answer));
-    }
-    let silent = answers.iter().filter(|(_, answer)| answer.is_none());
-    let unresponsive = silent.map(|(name, _)| name.clone()).collect();
-    let answered = answers.into_iter();
-    SurveyResults {
-        by_node: answered
-            .filter_map(|(name, it)| Some((name, it?)))
-            .collect(),
-        unresponsive,
-    }
 }
 
 /// The name of an entry's node, or its id if no node remembers the name.

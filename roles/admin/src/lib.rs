@@ -23,6 +23,7 @@ pub mod metrics;
 mod node;
 pub mod overrides;
 mod peer_query;
+mod peers;
 mod routes;
 mod server;
 pub mod settings;
@@ -38,7 +39,7 @@ pub use node::{
     NodeEntry, NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome, QueryError,
     RaftFacts, Roles, SlotFacts,
 };
-pub use peer_query::AdminPeerQuery;
+pub use peer_query::{AdminPeerQuery, PeerError};
 pub use rollcall_base::http::access::AccessPolicy;
 pub use server::AdminServer;
 

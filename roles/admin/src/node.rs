@@ -27,7 +27,7 @@ use rollcall_io::links::LinkEndpoint;
 use rollcall_io::tls::TlsClientFiles;
 use rollcall_meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
 
-use super::peer_query::AdminPeerQuery;
+use super::peer_query::{AdminPeerQuery, PeerError};
 
 /// A boxed future. It borrows nothing, so a response can be produced while it is being sent.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -86,8 +86,12 @@ pub trait AdminNode {
     /// The counts of a cluster node, or `None` if it does not respond in time.
     fn counts_of(&self, node: NodeId) -> Pending<Option<CoreCounts>>;
 
-    /// Another node's JSON answer to a query, or `None` if it does not respond in time.
-    fn query_peer(&self, node: NodeId, query: AdminPeerQuery) -> Pending<Option<Vec<u8>>>;
+    /// Sends a query at once, and returns the encoded response. Handlers use `peers::ask`.
+    fn query_peer(
+        &self,
+        node: NodeId,
+        query: AdminPeerQuery,
+    ) -> Pending<Result<Vec<u8>, PeerError>>;
 
     /// Drains a cluster node, or lets it hold slots again.
     fn set_state(&self, node: NodeId, state: NodeState) -> Pending<Result<(), ProposalError>>;

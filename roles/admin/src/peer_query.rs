@@ -15,6 +15,7 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::NameSearch;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::query::AdminCommand;
+use rollcall_io::links::{LinkRequestError, SendError};
 use serde::{Deserialize, Serialize};
 
 pub(super) use catalog::{CatalogPeerQuery, PageRequest, ScanFilter};
@@ -53,6 +54,34 @@ impl AdminPeerQuery {
             Self::Operator(_) | Self::Balance(_) | Self::Catalog(_) => 4,
             Self::Console(Survey::Scan(_) | Survey::Health(_)) | Self::History(_) => 5,
             _ => 1,
+        }
+    }
+}
+
+/// Why a request to another node has no response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerError {
+    /// No link is usable, or it closed before the response arrived.
+    Unreachable,
+    /// The response did not arrive in time.
+    TimedOut,
+    /// The link's protocol does not have the request, so it was not sent.
+    OlderNode,
+    /// The request exceeds the frame limit, so it was not sent.
+    Oversized,
+    /// The response would be incomplete or too large, or a relay has failed. The link carries no reason.
+    Declined,
+    /// The response is not of the expected type.
+    Undecodable,
+}
+
+impl From<LinkRequestError> for PeerError {
+    fn from(error: LinkRequestError) -> Self {
+        match error {
+            LinkRequestError::Unsent(SendError::TooLong { .. }) => Self::Oversized,
+            LinkRequestError::Unsent(_) | LinkRequestError::Ended => Self::Unreachable,
+            LinkRequestError::TimedOut => Self::TimedOut,
+            LinkRequestError::Unserved => Self::Declined,
         }
     }
 }

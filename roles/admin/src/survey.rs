@@ -18,13 +18,21 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use rollcall_core::limits;
-use rollcall_core::model::names::{Name, NodeId};
-use serde::de::DeserializeOwned;
+use rollcall_core::meta::cluster::NodeRecord;
+use rollcall_core::model::names::Name;
 use serde::{Deserialize, Serialize};
 
-use super::node::{AdminNode, QueryError};
-use super::peer_query::{AdminPeerQuery, Survey};
+use super::node::AdminNode;
+use super::peer_query::{ConnectionFilter, PeerError, ServiceFilter, Survey};
+use super::peers::{PeerQuery, ask_all, peer_queries};
 use load::NodeLoad;
+
+peer_queries! {
+    pub(crate) ServicesQuery(filter: ServiceFilter) -> json(services::ServiceRows)
+        = Console(Survey::Services(filter));
+    pub(crate) ConnectionsQuery(filter: ConnectionFilter) -> json(connections::ConnectionMatches)
+        = Console(Survey::Connections(filter));
+}
 
 /// This node's result as JSON, or `None` if a core does not respond.
 pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<u8>> {
@@ -57,49 +65,34 @@ pub(crate) struct SurveyResults<T> {
     pub(crate) unresponsive: Vec<Name>,
 }
 
-/// Sends `survey` to all other nodes at once. `here` computes this node's own answer to it.
-pub(crate) async fn survey_cluster<T: DeserializeOwned>(
+/// Asks all other session and data nodes at once. `local` computes this node's own result.
+pub(crate) async fn survey_cluster<Q: PeerQuery, E>(
     node: &dyn AdminNode,
-    survey: Survey,
-    local: impl Future<Output = Result<T, QueryError>>,
-) -> SurveyResults<T> {
-    let cluster = node.cluster();
-    let nodes = cluster.iter().flat_map(|cluster| &cluster.nodes);
-    let me = cluster.as_ref().map(|cluster| cluster.node);
-    let my_name = nodes.clone().find(|it| Some(it.id) == me);
-    let my_name = my_name.map_or_else(|| Name::from(""), |it| Name::clone(&it.name));
-    let others = nodes.filter(|it| Some(it.id) != me && (it.roles.session || it.roles.data));
-    let pending = others.map(|it| {
-        let answer = node.query_peer(it.id, AdminPeerQuery::Console(survey.clone()));
-        (Name::clone(&it.name), answer)
-    });
-    let pending: Vec<_> = pending.collect();
-    let mut results = SurveyResults {
-        by_node: Vec::with_capacity(pending.len() + 1),
-        unresponsive: Vec::new(),
-    };
-    results.add(my_name, local.await.ok());
-    for (name, answer) in pending {
-        let json = answer.await;
-        results.add(
-            name,
-            json.and_then(|json| serde_json::from_slice(&json).ok()),
-        );
-    }
-    results
-}
-
-/// One node's answer, or `None` if it sends none that can be read.
-async fn ask<T: DeserializeOwned>(node: &dyn AdminNode, peer: NodeId, survey: Survey) -> Option<T> {
-    let answer = node.query_peer(peer, AdminPeerQuery::Console(survey));
-    serde_json::from_slice(&answer.await?).ok()
+    query: Q,
+    local: impl Future<Output = Result<Q::Response, E>>,
+) -> SurveyResults<Q::Response> {
+    let others = ask_all(node, |it| it.roles.session || it.roles.data, query);
+    SurveyResults::new(node, local.await.ok(), others.await)
 }
 
 impl<T> SurveyResults<T> {
-    fn add(&mut self, name: Name, answer: Option<T>) {
-        match answer {
-            Some(answer) => self.by_node.push((name, answer)),
-            None => self.unresponsive.push(name),
+    pub(crate) fn new(
+        node: &dyn AdminNode,
+        own: Option<T>,
+        others: Vec<(NodeRecord, Result<T, PeerError>)>,
+    ) -> Self {
+        let own_name = node.cluster().and_then(|it| it.name_of(it.node).cloned());
+        let others = others.into_iter().map(|(peer, it)| (peer.name, it.ok()));
+        let (mut by_node, mut unresponsive) = (Vec::new(), Vec::new());
+        for (name, result) in std::iter::once((own_name.unwrap_or_default(), own)).chain(others) {
+            match result {
+                Some(result) => by_node.push((name, result)),
+                None => unresponsive.push(name),
+            }
+        }
+        Self {
+            by_node,
+            unresponsive,
         }
     }
 }

@@ -12,8 +12,14 @@ use serde::{Deserialize, Serialize};
 use super::ApiCall;
 use crate::node::AdminNode;
 use crate::peer_query::Survey;
+use crate::peers::peer_queries;
 use crate::survey::busiest::{local_busiest, local_subscriber_counts, merge_busiest};
 use crate::survey::survey_cluster;
+
+peer_queries! {
+    Busiest(named: String) -> json(Vec<BusyRow>) = Console(Survey::Busiest(named));
+    Followed(of: Vec<DataInfoId>) -> json(Vec<(DataInfoId, u64)>) = Console(Survey::Followed(of));
+}
 
 /// The response of `/api/services/busiest`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -43,12 +49,7 @@ pub struct BusyService {
 /// `/api/services/busiest?named=`: the busiest services whose names contain `named`.
 pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
     let named = call.params.value("named").unwrap_or_default();
-    let results = survey_cluster(
-        node,
-        Survey::Busiest(named.to_owned()),
-        local_busiest(node, named),
-    )
-    .await;
+    let results = survey_cluster(node, Busiest(named.to_owned()), local_busiest(node, named)).await;
     let rows = merge_busiest(results.by_node.into_iter().flat_map(|(_, rows)| rows));
     let ids: Vec<_> = rows
         .iter()
@@ -56,7 +57,7 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
         .collect();
     let mut subscriber_counts = BTreeMap::<DataInfoId, u64>::new();
     if !ids.is_empty() {
-        let survey = Survey::Followed(ids.clone());
+        let survey = Followed(ids.clone());
         let results = survey_cluster(node, survey, local_subscriber_counts(node, &ids)).await;
         for (id, clients) in results.by_node.into_iter().flat_map(|(_, results)| results) {
             let total = subscriber_counts.entry(id).or_default();

@@ -20,7 +20,11 @@ use super::session::text_line;
 use super::{ApiCall, format, json as shape};
 use crate::gather::{self, JsonStream};
 use crate::node::{AdminNode, QueryError, label};
-use crate::peer_query::AdminPeerQuery;
+use crate::peers::{ask, peer_queries};
+
+peer_queries! {
+    DatumJson(id: DataInfoId) -> json(Value) = Datum(id);
+}
 
 /// `/digest/datum/query?dataId=&group=&instanceId=&dataCenter=`: the datum with all its publishers.
 pub(crate) async fn datum(
@@ -74,8 +78,7 @@ async fn remote_datum(
     row: &SlotRow,
 ) -> Result<Value, ApiError> {
     for holder in row.holders() {
-        let body = node.query_peer(holder, AdminPeerQuery::Datum(id.clone()));
-        if let Some(Ok(datum)) = body.await.map(|body| serde_json::from_slice(&body)) {
+        if let Ok(datum) = ask(node, holder, DatumJson(id.clone())).await {
             return Ok(datum);
         }
     }

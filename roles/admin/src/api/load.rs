@@ -5,8 +5,14 @@ use rollcall_io::http::HttpResponse;
 
 use super::{ApiCall, cluster};
 use crate::node::{AdminNode, label};
-use crate::peer_query::{AdminPeerQuery, Survey};
+use crate::peer_query::Survey;
+use crate::peers::{ask, peer_queries};
 use crate::survey::load::NodeLoad;
+
+peer_queries! {
+    // Another release has other counters, which decoding would lose.
+    Load -> raw(Vec<u8>) = Console(Survey::Load);
+}
 
 /// `/api/load?node=`: the counters of the node with this name, id or address, or of this node.
 pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
@@ -18,9 +24,8 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
     if target.id == facts.node {
         return Ok(json(&NodeLoad::local(node).await?));
     }
-    let query = AdminPeerQuery::Console(Survey::Load);
-    let body = node.query_peer(target.id, query).await;
-    let body = body.ok_or_else(|| ApiError::Unavailable {
+    let body = ask(node, target.id, Load).await;
+    let body = body.map_err(|_| ApiError::Unavailable {
         why: format!("node {} did not respond", label(target)),
     })?;
     Ok(typed(JSON, body))

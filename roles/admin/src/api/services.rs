@@ -14,57 +14,43 @@ use rollcall_core::protocol::dns::search::{NameMatch, NameMatcher, NameSearch};
 use rollcall_core::query::{DataInfoIdRow, DatumRow, Query};
 
 use crate::gather::{deadline, for_each};
-use crate::node::{AdminNode, Pending, QueryError};
-use crate::peer_query::AdminPeerQuery;
+use crate::node::{AdminNode, QueryError};
+use crate::peer_query::PeerError;
+use crate::peers::{ask_all, peer_queries};
+
+peer_queries! {
+    ServiceNames(of: DataInfoId) -> json(Vec<String>) = Services(of);
+    Resolve(sought: Vec<NameSearch>) -> json(Vec<NameMatch>) = Named(sought);
+}
 
 /// The sorted names of all services with publishers in the tenant and group of `of`.
 pub(crate) async fn names(node: Rc<dyn AdminNode>, of: DataInfoId) -> Option<Vec<String>> {
-    let pending = query_peers(&*node, &AdminPeerQuery::Services(of.clone()));
+    let pending = ask_all(&*node, |it| it.roles.data, ServiceNames(of.clone()));
     let mut names: BTreeSet<String> = local_names(&*node, &of).await.ok()?.into_iter().collect();
-    for response in responses(&*node, pending).await? {
-        let response: Vec<String> = serde_json::from_slice(&response).ok()?;
-        names.extend(response);
+    for (_, response) in pending.await {
+        names.extend(required(&*node, response)?);
     }
     Some(names.into_iter().collect())
 }
 
 /// Resolves DNS names against all services of the cluster that anonymous clients may see.
 pub async fn resolve(node: Rc<dyn AdminNode>, sought: Vec<NameSearch>) -> Option<Vec<NameMatch>> {
-    let pending = query_peers(&*node, &AdminPeerQuery::Named(sought.clone()));
+    let pending = ask_all(&*node, |it| it.roles.data, Resolve(sought.clone()));
     let mut found = resolve_local(&*node, &sought).await.ok()?;
-    for response in responses(&*node, pending).await? {
-        let response: Vec<NameMatch> = serde_json::from_slice(&response).ok()?;
-        let pairs = found.iter_mut().zip(response);
+    for (_, response) in pending.await {
+        let pairs = found.iter_mut().zip(required(&*node, response)?);
         pairs.for_each(|(found, response)| found.merge(&response));
     }
     Some(found)
 }
 
-/// Sends the query to all other data nodes concurrently.
-fn query_peers(node: &dyn AdminNode, query: &AdminPeerQuery) -> Vec<Pending<Option<Vec<u8>>>> {
-    let cluster = node.cluster();
-    let nodes = cluster.iter().flat_map(|cluster| {
-        let others = cluster.nodes.iter();
-        others.filter(|it| it.id != cluster.node && it.roles.data)
-    });
-    let pending = nodes.map(|other| node.query_peer(other.id, query.clone()));
-    pending.collect()
-}
-
-/// Awaits the peers' responses. Returns `None` if one is missing, unless this node is isolated.
-async fn responses(
-    node: &dyn AdminNode,
-    pending: Vec<Pending<Option<Vec<u8>>>>,
-) -> Option<Vec<Vec<u8>>> {
-    let mut responses = Vec::with_capacity(pending.len());
-    for response in pending {
-        match response.await {
-            Some(response) => responses.push(response),
-            None if node.facts().is_isolated => {}
-            None => return None,
-        }
+/// A peer's rows. Only an isolated node does without those of a peer that does not respond.
+fn required<T>(node: &dyn AdminNode, response: Result<Vec<T>, PeerError>) -> Option<Vec<T>> {
+    match response {
+        Ok(rows) => Some(rows),
+        Err(PeerError::Undecodable) => None,
+        Err(_) => node.facts().is_isolated.then(Vec::new),
     }
-    Some(responses)
 }
 
 /// Resolves DNS names against the services stored on this node. Those that anonymous clients may

@@ -19,11 +19,16 @@ use rollcall_io::http::HttpResponse;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::session_nodes::{self, Reach};
+use super::session_nodes::Reach;
 use super::{ApiCall, discovery, format, json as shape, nodes};
 use crate::gather::{self, JsonStream};
 use crate::node::{AdminNode, QueryError, label};
-use crate::peer_query::{AdminPeerQuery, RegistrationKinds};
+use crate::peer_query::RegistrationKinds;
+use crate::peers::{ask_all, peer_queries};
+
+peer_queries! {
+    Registered(kinds: RegistrationKinds, id: DataInfoId) -> json(Value) = Registrations(kinds, id);
+}
 
 impl RegistrationKinds {
     fn parse(text: &str) -> Result<Self, ApiError> {
@@ -115,11 +120,10 @@ async fn remote_registrations(
     kinds: RegistrationKinds,
     id: &DataInfoId,
 ) -> Result<Vec<(Box<str>, Value)>, QueryError> {
-    let query = AdminPeerQuery::Registrations(kinds, id.clone());
-    let answers = session_nodes::ask(node, reach, query).await;
+    let answers = ask_all(node, reach.of(node), Registered(kinds, id.clone())).await;
     let responses = answers.into_iter().map(|(other, answer)| match answer {
-        Some(response) => Ok((other.advertised.clients.unwrap_or_default(), response)),
-        None => Err(QueryError {
+        Ok(response) => Ok((other.advertised.clients.unwrap_or_default(), response)),
+        Err(_) => Err(QueryError {
             core: None,
             why: format!("node {} did not respond; retry", label(&other)),
         }),

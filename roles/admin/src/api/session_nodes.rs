@@ -14,14 +14,21 @@ use rollcall_core::query::{
 };
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
 use super::{ApiCall, format, nodes};
 use crate::node::{AdminNode, QueryError, label};
-use crate::peer_query::{AdminPeerQuery, OperatorQuery};
+use crate::peer_query::OperatorQuery;
+use crate::peers::{ask_all, peer_queries};
 use crate::{Role, gather};
+
+peer_queries! {
+    Execute(command: AdminCommand) -> json(u64) = Operator(OperatorQuery::Execute(command));
+    DisabledAddresses -> json(Vec<IpAddr>) = Operator(OperatorQuery::DisabledAddresses);
+    DisabledVersion -> json(i64) = Operator(OperatorQuery::DisabledVersion);
+    ServicesOf(ips: Vec<IpAddr>) -> json(ClientServices) = Operator(OperatorQuery::ClientServices(ips));
+}
 
 /// Which session nodes a request covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,39 +38,12 @@ pub(crate) enum Reach {
     Cluster,
 }
 
-/// Sends a query to the other session nodes. The answer of a node that does not respond is `None`.
-pub(super) async fn ask<T: DeserializeOwned>(
-    node: &dyn AdminNode,
-    reach: Reach,
-    query: AdminPeerQuery,
-) -> Vec<(NodeRecord, Option<T>)> {
-    let Some(cluster) = node.cluster() else {
-        return Vec::new();
-    };
-    let zone = node.facts().zone;
-    let others = cluster.nodes.into_iter().filter(|it| {
-        let is_in_reach = reach == Reach::Cluster || it.zone.eq_ignore_ascii_case(&zone);
-        it.id != cluster.node && it.roles.session && is_in_reach
-    });
-    // Send all queries before awaiting any.
-    let pending = others.map(|other| (node.query_peer(other.id, query.clone()), other));
-    let mut answers = Vec::new();
-    for (answer, other) in pending.collect::<Vec<_>>() {
-        let answer = answer.await;
-        answers.push((
-            other,
-            answer.and_then(|it| serde_json::from_slice(&it).ok()),
-        ));
+impl Reach {
+    /// Selects the nodes for [`ask_all`].
+    pub(super) fn of(self, node: &dyn AdminNode) -> impl Fn(&NodeRecord) -> bool {
+        let zone = node.facts().zone;
+        move |it| it.roles.session && (self == Self::Cluster || it.zone.eq_ignore_ascii_case(&zone))
     }
-    answers
-}
-
-async fn ask_operator<T: DeserializeOwned>(
-    node: &dyn AdminNode,
-    reach: Reach,
-    query: OperatorQuery,
-) -> Vec<(NodeRecord, Option<T>)> {
-    ask(node, reach, AdminPeerQuery::Operator(query)).await
 }
 
 fn no_response(other: &NodeRecord) -> String {
@@ -79,10 +59,10 @@ pub(super) async fn execute_in_zone(
 ) -> Result<Result<u64, String>, ApiError> {
     let mut affected = node.execute(command.clone()).await?;
     let mut failures = Vec::new();
-    for (other, count) in ask_operator(node, Reach::Zone, OperatorQuery::Execute(command)).await {
+    for (other, count) in ask_all(node, Reach::Zone.of(node), Execute(command)).await {
         match count {
-            Some(count) => affected = affected.saturating_add(count),
-            None => failures.push(no_response(&other)),
+            Ok(count) => affected = affected.saturating_add(count),
+            Err(_) => failures.push(no_response(&other)),
         }
     }
     Ok(match failures.join("; ") {
@@ -98,7 +78,7 @@ pub(super) fn disabled_addresses(node: &dyn AdminNode) -> Vec<IpAddr> {
 
 /// `/api/clientManager/zone/queryClientOff`: the disabled addresses, by session node.
 pub(crate) async fn disabled_by_node(node: &dyn AdminNode, call: &ApiCall) -> HttpResponse {
-    let others = ask_operator(node, Reach::Zone, OperatorQuery::DisabledAddresses).await;
+    let others = ask_all(node, Reach::Zone.of(node), DisabledAddresses).await;
     let own = node.facts().roles.session;
     let own = own.then(|| {
         (
@@ -106,7 +86,7 @@ pub(crate) async fn disabled_by_node(node: &dyn AdminNode, call: &ApiCall) -> Ht
             Some(disabled_addresses(node)),
         )
     });
-    let others = others.into_iter().map(|(it, ips)| (Some(it.id), ips));
+    let others = others.into_iter().map(|(it, ips)| (Some(it.id), ips.ok()));
     let answers: BTreeMap<_, Option<Vec<IpAddr>>> = own.into_iter().chain(others).collect();
     let sessions = nodes::local(node, call, Role::Session);
     let entries = sessions.iter().filter_map(|session| {
@@ -156,11 +136,11 @@ pub(crate) async fn check_version(
 async fn lagging_nodes(node: &dyn AdminNode, wanted: i64) -> Result<Vec<String>, QueryError> {
     let own = applied_version(node).await?;
     let own = (own < wanted).then(|| format!("this node has version {own}"));
-    let others = ask_operator::<i64>(node, Reach::Cluster, OperatorQuery::DisabledVersion).await;
+    let others = ask_all(node, Reach::Cluster.of(node), DisabledVersion).await;
     let others = others.iter().filter_map(|(other, version)| match version {
-        Some(version) if *version >= wanted => None,
-        Some(version) => Some(format!("node {} has version {version}", label(other))),
-        None => Some(no_response(other)),
+        Ok(version) if *version >= wanted => None,
+        Ok(version) => Some(format!("node {} has version {version}", label(other))),
+        Err(_) => Some(no_response(other)),
     });
     Ok(own.into_iter().chain(others).collect())
 }
@@ -262,9 +242,8 @@ pub(crate) async fn services_of_clients(
 ) -> Result<HttpResponse, ApiError> {
     let ips = params::ips("ips", call.params.required("ips")?)?;
     let mut services = ClientServices::gather(node, &ips).await?;
-    let query = OperatorQuery::ClientServices(ips);
-    for (other, answer) in ask_operator(node, Reach::Cluster, query).await {
-        services.merge(answer.ok_or_else(|| ApiError::Unavailable {
+    for (other, answer) in ask_all(node, Reach::Cluster.of(node), ServicesOf(ips)).await {
+        services.merge(answer.map_err(|_| ApiError::Unavailable {
             why: no_response(&other),
         })?);
     }

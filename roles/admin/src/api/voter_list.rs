@@ -5,7 +5,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::faults;
 use crate::node::{AdminNode, ClusterFacts};
-use crate::peer_query::{AdminPeerQuery, OperatorQuery};
+use crate::peer_query::OperatorQuery;
+use crate::peers::{ask, peer_queries};
+
+peer_queries! {
+    Voters -> json(Vec<Voter>) = Operator(OperatorQuery::Voters);
+}
 
 /// A voting member of the Raft group. It may be down.
 #[derive(Debug, Serialize, Deserialize)]
@@ -32,10 +37,8 @@ pub(super) async fn current(node: &dyn AdminNode, cluster: &ClusterFacts) -> Vec
     if let Some(voters) = of_this_node(cluster) {
         return voters;
     }
-    let query = AdminPeerQuery::Operator(OperatorQuery::Voters);
     if let Some(leader) = cluster.leader
-        && let Some(answer) = node.query_peer(leader, query).await
-        && let Ok(voters) = serde_json::from_slice(&answer)
+        && let Ok(voters) = ask(node, leader, Voters).await
     {
         return voters;
     }

@@ -4,22 +4,28 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::stored::Author;
-use rollcall_core::model::names::{DataInfoId, Name, NodeId};
+use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::protocol::nacos::tools::services::NacosSubscriber;
 use rollcall_core::protocol::nacos::tools::{NacosPage, ToolApi};
 use rollcall_core::query::{ConnectionRow, PageCursor, Query, Selection, SubscriberRow};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::gather::{self, deadline, for_each};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{CatalogPeerQuery, ScanFilter};
+use crate::peers::{PeerQuery, ask_all, peer_queries};
 
-use super::context::{Context, Pieces, ask, core_failure, unavailable};
+use super::context::{Context, Pieces, core_failure, unavailable};
 use super::scan::{self, ByName, Scan};
+
+peer_queries! {
+    Subscribers(of: DataInfoId) -> bincode(BTreeSet<NacosSubscriber>)
+        = Catalog(CatalogPeerQuery::Subscribers(of));
+    Clients -> bincode(ClientCounts) = Catalog(CatalogPeerQuery::Clients);
+}
 
 /// The clients of one node.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
@@ -43,8 +49,7 @@ pub(super) async fn subscribers(
     let local = local_subscribers(context.node, service).await;
     let mut all = local.map_err(core_failure)?;
     if !is_this_node_only {
-        let query = CatalogPeerQuery::Subscribers(service.clone());
-        for mut of_node in ask_sessions::<BTreeSet<_>>(context.node, &query).await? {
+        for mut of_node in ask_sessions(context.node, Subscribers(service.clone())).await? {
             all.append(&mut of_node);
         }
     }
@@ -83,7 +88,7 @@ pub(super) async fn counts(context: &Context<'_>) -> Result<Pieces, Refusal> {
         return context.value(&counts);
     }
     let own = local_clients(context.node).await.map_err(core_failure)?;
-    let others = ask_sessions::<ClientCounts>(context.node, &CatalogPeerQuery::Clients).await?;
+    let others = ask_sessions(context.node, Clients).await?;
     let total = |of: fn(&ClientCounts) -> u64| {
         let counts = others.iter().map(of);
         counts.fold(of(&own), u64::saturating_add)
@@ -170,27 +175,15 @@ fn connections(after: PageCursor) -> Query {
 }
 
 /// The answers of all other session nodes.
-async fn ask_sessions<T: DeserializeOwned + 'static>(
+async fn ask_sessions<Q: PeerQuery>(
     node: &dyn AdminNode,
-    query: &CatalogPeerQuery,
-) -> Result<Vec<T>, Refusal> {
-    let mut pending = Vec::new();
-    for (peer, name) in other_sessions(node) {
-        pending.push((name, ask(node, peer, query.clone())));
-    }
-    let mut answers = Vec::new();
-    for (name, answer) in pending {
+    query: Q,
+) -> Result<Vec<Q::Response>, Refusal> {
+    let results = ask_all(node, |it| it.roles.session, query).await;
+    let responses = results.into_iter().map(|(peer, result)| {
+        let name = peer.name;
         let why = || format!("node {name} did not respond, or runs an older release");
-        answers.push(answer.await.ok_or_else(|| unavailable(&why()))?);
-    }
-    Ok(answers)
-}
-
-fn other_sessions(node: &dyn AdminNode) -> Vec<(NodeId, Name)> {
-    let Some(cluster) = node.cluster() else {
-        return Vec::new();
-    };
-    let others = cluster.nodes.into_iter();
-    let others = others.filter(|it| it.roles.session && it.id != cluster.node);
-    others.map(|it| (it.id, it.name)).collect()
+        result.map_err(|_| unavailable(&why()))
+    });
+    responses.collect()
 }

@@ -8,14 +8,11 @@ use rollcall_core::auth::{AdminRole, Permission};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{DataInfoId, NodeId};
-use rollcall_meta::database::decode;
+use rollcall_core::model::names::DataInfoId;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::node::{AdminNode, Pending, QueryError};
-use crate::peer_query::{AdminPeerQuery, CatalogPeerQuery};
+use crate::node::{AdminNode, QueryError};
 
 /// The JSON of a response.
 pub(super) type Pieces = Vec<Bytes>;
@@ -167,17 +164,6 @@ impl<'a> Context<'a> {
 
 fn write(json: &mut Vec<u8>, value: &impl Serialize) {
     serde_json::to_writer(json, value).expect("strings, numbers and lists always serialize");
-}
-
-/// Sends a query at once. The answer is `None` if the node does not respond, or runs a release
-/// without the catalog.
-pub(super) fn ask<T: DeserializeOwned + 'static>(
-    node: &dyn AdminNode,
-    peer: NodeId,
-    query: CatalogPeerQuery,
-) -> Pending<Option<T>> {
-    let answer = node.query_peer(peer, AdminPeerQuery::Catalog(query));
-    Box::pin(async move { decode(&answer.await?) })
 }
 
 /// The refusal of a request that cannot be answered completely.

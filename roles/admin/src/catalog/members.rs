@@ -12,9 +12,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::{AdminNode, ClusterFacts};
 use crate::peer_query::CatalogPeerQuery;
+use crate::peers::{ask, peer_queries};
 use crate::readiness;
 
-use super::context::{Context, Pieces, ask, unavailable};
+use super::context::{Context, Pieces, unavailable};
+
+peer_queries! {
+    Report -> bincode(NodeReport) = Catalog(CatalogPeerQuery::Node);
+}
 
 /// What the cluster state does not say about a node.
 #[derive(Serialize, Deserialize)]
@@ -39,7 +44,7 @@ pub(super) async fn catch_up(node: &dyn AdminNode) {
         .cluster()
         .and_then(|cluster| cluster.leader.filter(|&leader| leader != cluster.node));
     let caught_up = async {
-        let report: NodeReport = ask(node, leader?, CatalogPeerQuery::Node).await?;
+        let report = ask(node, leader?, Report).await.ok()?;
         while node.cluster()?.log_index < report.log_index {
             rt::sleep(limits::CATALOG_RETRY_INTERVAL).await;
         }
@@ -107,10 +112,10 @@ async fn of_cluster(
     local: SocketAddr,
 ) -> Vec<NacosMember> {
     let sessions = cluster.nodes.iter().filter(|it| it.roles.session);
-    let pending = sessions.map(|it| (it, ask::<NodeReport>(node, it.id, CatalogPeerQuery::Node)));
+    let pending = sessions.map(|it| (it, ask(node, it.id, Report)));
     let mut members = Vec::new();
     for (record, report) in pending.collect::<Vec<_>>() {
-        let port = report.await.map(|it| it.nacos_port);
+        let port = report.await.ok().map(|it| it.nacos_port);
         if port == Some(None) {
             continue;
         }

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use rollcall_base::http::params::data_info_id;
 use rollcall_core::model::names::{DataInfoId, NodeId};
 
-use crate::node::AdminNode;
-use crate::peer_query::{AdminPeerQuery, ScanFilter, ServiceFilter, Survey};
-use crate::survey::services::ServiceRows;
+use crate::peer_query::{ScanFilter, ServiceFilter};
+use crate::peers::ask;
+use crate::survey::ServicesQuery;
 
 use super::context::Context;
 
@@ -22,18 +22,12 @@ pub(super) async fn services(
     while let Some(after) = next {
         context.pace().await.ok()?;
         let named = filter.data_id.clone().unwrap_or_default();
+        let query = ServicesQuery(ServiceFilter { named, after });
         let rows;
-        (rows, next) = page(context.node, peer, ServiceFilter { named, after })
-            .await?
-            .page();
+        (rows, next) = ask(context.node, peer, query).await.ok()?.page();
         let published = rows.iter().filter(|(_, summary)| summary.publishers > 0);
         let ids = published.filter_map(|(id, _)| data_info_id("id", id).ok());
         found.extend(ids.filter(|id| filter.matches(id)));
     }
     Some(found)
-}
-
-async fn page(node: &dyn AdminNode, peer: NodeId, filter: ServiceFilter) -> Option<ServiceRows> {
-    let query = AdminPeerQuery::Console(Survey::Services(filter));
-    serde_json::from_slice(&node.query_peer(peer, query).await?).ok()
 }

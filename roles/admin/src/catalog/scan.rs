@@ -19,10 +19,15 @@ use rollcall_io::executor::rt;
 use crate::node::AdminNode;
 use crate::overrides;
 use crate::peer_query::{CatalogPeerQuery, PageRequest, ScanFilter};
+use crate::peers::{ask, peer_queries};
 
-use super::context::{Context, ask, core_failure, unavailable};
+use super::context::{Context, core_failure, unavailable};
 use super::older;
 use super::pages::{self, ScanPage};
+
+peer_queries! {
+    Page(request: PageRequest) -> bincode(ScanPage) = Catalog(CatalogPeerQuery::Page(request));
+}
 
 /// A service, ordered by namespace, group and name.
 #[derive(Clone, PartialEq, Eq)]
@@ -126,13 +131,15 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F
             let page: ScanPage = match peer {
                 None => pages::read(node, &request).await.map_err(core_failure)?,
                 Some(peer) => {
-                    match ask(node, peer, CatalogPeerQuery::Page(request.clone())).await {
-                        Some(page) => page,
-                        // A query for an older release fails at once, without being sent.
-                        None if node.monotonic().since(started) < limits::CATALOG_MOVE_TIMEOUT => {
+                    match ask(node, peer, Page(request.clone())).await {
+                        Ok(page) => page,
+                        // A query for an older release fails at once, but a relay does not report why.
+                        Err(_)
+                            if node.monotonic().since(started) < limits::CATALOG_MOVE_TIMEOUT =>
+                        {
                             return self.read_older(peer, request).await;
                         }
-                        None => return Err(silent(node, peer)),
+                        Err(_) => return Err(silent(node, peer)),
                     }
                 }
             };

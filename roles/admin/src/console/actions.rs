@@ -10,9 +10,9 @@ use rollcall_io::http::HttpResponse;
 
 use super::{PageContext, RenderedPage, figures, message_page, parts, redirect};
 use crate::endpoint::ConsoleAction;
-use crate::peer_query::{ConnectionFilter, Survey};
+use crate::peer_query::ConnectionFilter;
 use crate::survey::connections::local_connections;
-use crate::survey::survey_cluster;
+use crate::survey::{ConnectionsQuery, survey_cluster};
 
 impl ConsoleAction {
     fn title(self) -> &'static str {
@@ -108,7 +108,7 @@ pub(crate) async fn confirmation(
 /// Counts the connections that the action would affect.
 async fn connected(context: &PageContext<'_>, ip: IpAddr, app: &str) -> u64 {
     let filter = ConnectionFilter::at(ip, app);
-    let survey = Survey::Connections(filter.clone());
+    let survey = ConnectionsQuery(filter.clone());
     let results = survey_cluster(
         context.node,
         survey,

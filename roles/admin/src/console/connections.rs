@@ -11,9 +11,9 @@ use rollcall_core::query::ConnectionRow;
 
 use super::{PageContext, figures, link, parts};
 use crate::endpoint::ConsoleAction;
-use crate::peer_query::{ConnectionFilter, Survey, TextMatch};
+use crate::peer_query::{ConnectionFilter, TextMatch};
 use crate::survey::connections::local_connections;
-use crate::survey::{FirstRows, survey_cluster};
+use crate::survey::{ConnectionsQuery, FirstRows, survey_cluster};
 
 /// The client protocols and their display names.
 const PROTOCOLS: [(&str, &str); 3] = [("bolt1", "Bolt 1"), ("bolt2", "Bolt 2"), ("nacos", "Nacos")];
@@ -33,7 +33,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
         after: after.transpose()?,
     };
     let is_later_page = filter.after.is_some();
-    let survey = Survey::Connections(filter.clone());
+    let survey = ConnectionsQuery(filter.clone());
     let results = survey_cluster(
         context.node,
         survey,

@@ -9,13 +9,18 @@ use rollcall_core::model::names::DataInfoId;
 
 use super::{PageContext, figures, instances, link, parts, services, timeline};
 use crate::peer_query::Survey;
+use crate::peers::peer_queries;
 use crate::survey::service::{Registrant, ServiceDetail, local_service};
 use crate::survey::survey_cluster;
+
+peer_queries! {
+    Detail(of: DataInfoId) -> json(ServiceDetail) = Console(Survey::Service(of));
+}
 
 /// `/console/service?id=`.
 pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let id = data_info_id("id", context.value("id").ok_or(ApiError::missing("id"))?)?;
-    let survey = Survey::Service(id.clone());
+    let survey = Detail(id.clone());
     let results = survey_cluster(context.node, survey, local_service(context.node, &id)).await;
     let mut whole = ServiceDetail::default();
     for (_, detail) in results.by_node {

@@ -16,8 +16,14 @@ use rollcall_io::http::HttpResponse;
 use crate::endpoint::{AdminChange, ClientAction, Endpoint, PersistentChange};
 use crate::gather::find_datum;
 use crate::node::AdminNode;
-use crate::peer_query::{AdminPeerQuery, HistoryQuery};
+use crate::peer_query::HistoryQuery;
+use crate::peers::{ask, ask_all, peer_queries};
 use crate::routes::Route;
+
+peer_queries! {
+    StoreNote(note: String) -> raw(Vec<u8>) = History(HistoryQuery::Note(note));
+    pub(crate) ListVersion(of: DataInfoId) -> json(Option<i64>) = History(HistoryQuery::Version(of));
+}
 
 /// How often the owner is asked whether it has renewed a list.
 const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -73,13 +79,8 @@ fn record(node: &dyn AdminNode, note: Note) {
     let Some(store) = node.facts().history else {
         return;
     };
-    if let (Some(cluster), Ok(json)) = (node.cluster(), serde_json::to_string(&note)) {
-        let others = cluster.nodes.iter();
-        for other in others.filter(|it| it.id != cluster.node && it.roles.data) {
-            let query = AdminPeerQuery::History(HistoryQuery::Note(json.clone()));
-            let stored = node.query_peer(other.id, query);
-            rt::spawn(async { drop(stored.await) });
-        }
+    if let Ok(json) = serde_json::to_string(&note) {
+        drop(ask_all(node, |it| it.roles.data, StoreNote(json)));
     }
     store.append_note(note, true);
 }
@@ -158,12 +159,9 @@ async fn version_at_owner(node: &dyn AdminNode, service: &DataInfoId) -> Option<
     else {
         return version_here(node, service).await;
     };
-    let query = AdminPeerQuery::History(HistoryQuery::Version(service.clone()));
-    let answer = rt::timeout(
-        limits::HISTORY_VERSION_TIMEOUT,
-        node.query_peer(owner, query),
-    );
-    serde_json::from_slice(&answer.await??).ok()?
+    let version = ask(node, owner, ListVersion(service.clone()));
+    let version = rt::timeout(limits::HISTORY_VERSION_TIMEOUT, version);
+    version.await?.ok()?
 }
 
 /// The version of a list that this node owns.

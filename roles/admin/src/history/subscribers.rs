@@ -13,10 +13,16 @@ use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{ask_all, notes};
+use super::notes;
 use crate::gather::{deadline, for_each};
 use crate::node::AdminNode;
 use crate::peer_query::HistoryQuery;
+use crate::peers::peer_queries;
+use crate::survey::survey_cluster;
+
+peer_queries! {
+    Subscribers(of: HistoryFilter) -> json(NodeSubscribers) = History(HistoryQuery::Subscribers(of));
+}
 
 /// One node's part of the answer.
 #[derive(Default, Serialize, Deserialize)]
@@ -39,14 +45,8 @@ struct Subscriber {
 /// `GET /api/subscribers?service=&group=&instanceId=&address=&app=&limit=`.
 pub(crate) async fn list(node: &dyn AdminNode, params: &Params) -> Result<HttpResponse, ApiError> {
     let filter = parse_filter(params, node.wall_ms())?;
-    let query = HistoryQuery::Subscribers(filter.clone());
-    let results = ask_all(
-        node,
-        |it| it.session || it.data,
-        &query,
-        list_here(node, &filter),
-    )
-    .await;
+    let local = async { list_here(node, &filter).await.ok_or(()) };
+    let results = survey_cluster(node, Subscribers(filter.clone()), local).await;
     let answers = results.by_node.iter();
     let version = answers.clone().filter_map(|(_, it)| it.version).max();
     let is_truncated = answers.clone().any(|(_, it)| it.is_truncated);

@@ -11,13 +11,22 @@ use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
 use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::query::{ListedPublishers, Query, QueryResult};
-use rollcall_meta::database::{decode, encode};
-use serde::de::DeserializeOwned;
+use rollcall_meta::database::encode;
 use serde::{Deserialize, Serialize};
 
 use crate::gather::cores;
 use crate::node::AdminNode;
-use crate::peer_query::{AdminPeerQuery, OverrideQuery};
+use crate::peer_query::OverrideQuery;
+use crate::peers::{ask, peer_queries};
+
+peer_queries! {
+    OccupancyAt(of: DataInfoId, at: InstanceAddress, bytes: usize) -> bincode(Result<Occupancy, Refusal>)
+        = Overrides(OverrideQuery::Occupancy(of, at, bytes));
+    PublishersAt(of: DataInfoId, at: Option<InstanceAddress>)
+        -> bincode(Result<Vec<Arc<Publisher>>, Refusal>) = Overrides(OverrideQuery::Publishers(of, at));
+    Room(of: DataInfoId, bytes: usize) -> bincode(bool) = Overrides(OverrideQuery::Room(of, bytes));
+    Digests(of: DataInfoId) -> json(BTreeMap<String, Digest>) = Datum(of);
+}
 
 /// What the owner of a service knows about one address.
 #[derive(Serialize, Deserialize)]
@@ -37,8 +46,8 @@ pub(super) async fn occupancy(
     let Some(owner) = remote_owner(node, service) else {
         return local_occupancy(node, service, address, metadata_bytes).await;
     };
-    let query = OverrideQuery::Occupancy(service.clone(), address.clone(), metadata_bytes);
-    if let Some(answer) = ask(node, owner, query).await {
+    let query = OccupancyAt(service.clone(), address.clone(), metadata_bytes);
+    if let Ok(answer) = ask(node, owner, query).await {
         return answer;
     }
     let publishers = from_digest(node, owner, service).await?;
@@ -57,10 +66,10 @@ pub(super) async fn publishers(
     let Some(owner) = remote_owner(node, service) else {
         return Ok(local(node, service, address, 0).await?.publishers);
     };
-    let query = OverrideQuery::Publishers(service.clone(), address.cloned());
+    let query = PublishersAt(service.clone(), address.cloned());
     match ask(node, owner, query).await {
-        Some(answer) => answer,
-        None => from_digest(node, owner, service).await,
+        Ok(answer) => answer,
+        Err(_) => from_digest(node, owner, service).await,
     }
 }
 
@@ -69,7 +78,7 @@ pub async fn has_room(node: &dyn AdminNode, service: &DataInfoId, bytes: usize) 
     let Some(owner) = remote_owner(node, service) else {
         return has_local_room(node, service, bytes).await;
     };
-    let query = OverrideQuery::Room(service.clone(), bytes);
+    let query = Room(service.clone(), bytes);
     ask(node, owner, query).await.unwrap_or(true)
 }
 
@@ -105,19 +114,6 @@ fn within_peer_limit(publishers: Vec<Arc<Publisher>>) -> Result<Vec<Arc<Publishe
 fn remote_owner(node: &dyn AdminNode, service: &DataInfoId) -> Option<NodeId> {
     let (_, row) = node.slot_of(service)?;
     Some(row.owner).filter(|&owner| node.cluster().is_some_and(|it| it.node != owner))
-}
-
-/// Returns `None` if the node does not respond, or runs a release without overrides.
-async fn ask<T: DeserializeOwned>(
-    node: &dyn AdminNode,
-    peer: NodeId,
-    query: OverrideQuery,
-) -> Option<T> {
-    decode(
-        &node
-            .query_peer(peer, AdminPeerQuery::Overrides(query))
-            .await?,
-    )
 }
 
 async fn local_occupancy(
@@ -166,12 +162,8 @@ async fn from_digest(
     owner: NodeId,
     service: &DataInfoId,
 ) -> Result<Vec<Arc<Publisher>>, Refusal> {
-    let json = node
-        .query_peer(owner, AdminPeerQuery::Datum(service.clone()))
-        .await;
-    let by_center: Option<BTreeMap<String, Digest>> =
-        json.and_then(|json| serde_json::from_slice(&json).ok());
-    let by_center = by_center.ok_or_else(|| unavailable("its node did not respond"))?;
+    let by_center = ask(node, owner, Digests(service.clone())).await;
+    let by_center = by_center.map_err(|_| unavailable("its node did not respond"))?;
     let entries = by_center.into_values().flat_map(|digest| digest.pub_map);
     let publishers = entries.map(|(id, entry)| Publisher {
         register_id: RegisterId::new(&id),

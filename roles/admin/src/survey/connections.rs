@@ -8,10 +8,11 @@ use rollcall_core::model::names::NodeId;
 use rollcall_core::query::{ConnectionRow, Query, contains_ignoring_case};
 use serde::{Deserialize, Serialize};
 
-use super::{FirstRows, ask};
+use super::{ConnectionsQuery, FirstRows};
 use crate::gather::{deadline, for_each};
 use crate::node::{AdminNode, QueryError};
-use crate::peer_query::{ConnectionFilter, Survey, TextMatch};
+use crate::peer_query::{ConnectionFilter, TextMatch};
+use crate::peers::ask;
 
 /// The matching connections of one node.
 #[derive(Serialize, Deserialize)]
@@ -52,7 +53,7 @@ impl ConnectionFilter {
     }
 }
 
-/// The connections of a node that does not know [`Survey::Scan`]. `None` if they are too many, or if
+/// The connections of a node that does not know `Survey::Scan`. `None` if they are too many, or if
 /// it does not respond.
 pub(crate) async fn of_older_node(
     node: &dyn AdminNode,
@@ -61,12 +62,12 @@ pub(crate) async fn of_older_node(
 ) -> Option<Vec<ConnectionRow>> {
     let (mut all, mut after) = (Vec::new(), None);
     for _ in 0..limits::LISTING_OLDER_PAGES_MAX {
-        let survey = Survey::Connections(ConnectionFilter {
+        let survey = ConnectionsQuery(ConnectionFilter {
             address: address.to_owned(),
             after,
             ..ConnectionFilter::default()
         });
-        let matches = ask::<ConnectionMatches>(node, peer, survey).await?;
+        let matches = ask(node, peer, survey).await.ok()?;
         let (rows, next) = matches.first.page();
         all.extend(rows.into_values());
         if next.is_none() {

@@ -6,12 +6,17 @@ use std::collections::VecDeque;
 
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::model::names::{Name, NodeId};
+use rollcall_core::model::names::Name;
 
 use crate::gather::{deadline, large_response_busy, too_slow};
-use crate::node::{AdminNode, LargeResponsePermit, Pending, QueryError};
-use crate::peer_query::{AdminPeerQuery, RowFilter, ScanPosition, ScanRequest, ScanTable, Survey};
+use crate::node::{AdminNode, LargeResponsePermit, QueryError};
+use crate::peer_query::{RowFilter, ScanPosition, ScanRequest, ScanTable, Survey};
+use crate::peers::{ask, peer_queries};
 pub(crate) use page::{ScanPage, ScanRow, local_page};
+
+peer_queries! {
+    Page(request: ScanRequest) -> json(ScanPage) = Console(Survey::Scan(request));
+}
 
 /// A listing in progress, which may read several tables.
 pub(crate) struct ClusterScan<'a> {
@@ -57,7 +62,8 @@ impl<'a> ClusterScan<'a> {
         // Each peer has one request in flight, so they all scan at the same time.
         let mut open = VecDeque::new();
         for peer in self.peers.iter().filter(has_table) {
-            let first = self.ask(peer.id, table, ScanPosition::default());
+            let request = self.request(table, ScanPosition::default());
+            let first = ask(self.node, peer.id, Page(request));
             // Bounded by the peers.
             open.push_back((peer.clone(), first));
         }
@@ -70,8 +76,7 @@ impl<'a> ClusterScan<'a> {
             from = page.next;
         }
         while let Some((peer, answer)) = open.pop_front() {
-            let page = answer.await.and_then(|it| serde_json::from_slice(&it).ok());
-            let Some(ScanPage { rows, next }) = page else {
+            let Ok(ScanPage { rows, next }) = answer.await else {
                 self.peers.retain(|it| it.id != peer.id);
                 self.silent.push(peer);
                 continue;
@@ -81,7 +86,7 @@ impl<'a> ClusterScan<'a> {
             }
             let name = Name::clone(&peer.name);
             if let Some(next) = next {
-                let answer = self.ask(peer.id, table, next);
+                let answer = ask(self.node, peer.id, Page(self.request(table, next)));
                 // Bounded by the peers: this replaces the entry that was taken.
                 open.push_back((peer, answer));
             }
@@ -103,11 +108,6 @@ impl<'a> ClusterScan<'a> {
             filter: self.filter.clone(),
             from,
         }
-    }
-
-    fn ask(&self, peer: NodeId, table: ScanTable, from: ScanPosition) -> Pending<Option<Vec<u8>>> {
-        let survey = Survey::Scan(self.request(table, from));
-        self.node.query_peer(peer, AdminPeerQuery::Console(survey))
     }
 }
 

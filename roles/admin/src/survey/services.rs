@@ -10,10 +10,15 @@ use rollcall_core::query::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{FirstRows, ask, survey_cluster};
+use super::{FirstRows, ServicesQuery, survey_cluster};
 use crate::gather::{deadline, find_datum, for_each};
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::{ServiceFilter, Survey};
+use crate::peers::{ask, peer_queries};
+
+peer_queries! {
+    Health(of: Vec<DataInfoId>) -> json(Vec<ServiceSummary>) = Console(Survey::Health(of));
+}
 
 /// A row of the service list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,8 +115,8 @@ pub(super) async fn of_older_node(
     let (mut all, mut after) = (Vec::new(), String::new());
     for _ in 0..limits::LISTING_OLDER_PAGES_MAX {
         let named = named.to_owned();
-        let survey = Survey::Services(ServiceFilter { named, after });
-        let (rows, next) = ask::<ServiceRows>(node, peer, survey).await?.page();
+        let survey = ServicesQuery(ServiceFilter { named, after });
+        let (rows, next) = ask(node, peer, survey).await.ok()?.page();
         let parsed = |(id, summary): (String, _)| Some((data_info_id("id", &id).ok()?, summary));
         all.extend(rows.into_iter().filter_map(parsed));
         let Some(next) = next else {
@@ -127,7 +132,7 @@ pub(crate) async fn cluster_health(
     node: &dyn AdminNode,
     services: &[DataInfoId],
 ) -> Vec<Option<HealthCounts>> {
-    let survey = Survey::Health(services.to_vec());
+    let survey = Health(services.to_vec());
     let results = survey_cluster(node, survey, local_health(node, services)).await;
     let mut merged = vec![ServiceSummary::default(); services.len()];
     for (_, summaries) in results.by_node {

@@ -118,3 +118,12 @@ fn json_nested_in_strings_cannot_exceed_the_depth_limit() {
         assert_eq!(seen.status, StatusCode::BAD_REQUEST, "{path}");
     }
 }
+
+#[test]
+fn the_load_of_a_peer_keeps_counters_that_this_release_lacks() {
+    let load = json!({ "upMs": 1, "cores": [{ "unknown": 2 }] });
+
+    let seen = with_peer(std::slice::from_ref(&load)).get("/api/load?node=n2");
+
+    assert_eq!(seen.json(), load);
+}

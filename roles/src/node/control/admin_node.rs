@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures_channel::oneshot;
 use rollcall_admin::{
     self as admin, AdminPeerQuery, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase,
-    Pending, ProposalError, ProposalOutcome, QueryError,
+    PeerError, Pending, ProposalError, ProposalOutcome, QueryError,
 };
 use rollcall_base::data::history::HistoryStore;
 use rollcall_base::runtime::client_move::ClientMove;
@@ -160,10 +160,14 @@ impl admin::AdminNode for Control {
         }
     }
 
-    fn query_peer(&self, node: NodeId, digest: AdminPeerQuery) -> Pending<Option<Vec<u8>>> {
+    fn query_peer(
+        &self,
+        node: NodeId,
+        query: AdminPeerQuery,
+    ) -> Pending<Result<Vec<u8>, PeerError>> {
         match self.member.get() {
-            Some(member) => member.query_node(node, digest),
-            None => Box::pin(ready(None)),
+            Some(member) => member.query_node(node, query),
+            None => Box::pin(ready(Err(PeerError::Unreachable))),
         }
     }
 

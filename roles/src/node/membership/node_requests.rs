@@ -8,9 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use rollcall_admin::AdminPeerQuery;
-use rollcall_admin::Pending;
 use rollcall_admin::api::peer_queries;
+use rollcall_admin::{AdminPeerQuery, PeerError, Pending};
 use rollcall_base::runtime::messages::ForwardedRequest;
 use rollcall_core::gateway::probes::NodePorts;
 use rollcall_core::limits;
@@ -45,7 +44,7 @@ pub(super) struct NodeRequest {
 enum NodeRequestKind {
     /// The response is [`Counts`].
     Counts,
-    /// An admin query. The response is JSON.
+    /// An admin query, which determines the encoding of its response.
     #[serde(rename = "Digest")]
     AdminQuery(AdminPeerQuery),
     /// To the leader. The response is the client count of each node.
@@ -88,24 +87,23 @@ impl ClusterMember {
     /// is polled.
     pub(crate) fn counts_of(self: &Rc<Self>, node: NodeId) -> Pending<Option<CoreCounts>> {
         let response = self.request(node, NodeRequestKind::Counts);
-        Box::pin(async move { decode(&response.await?) })
+        Box::pin(async move { decode(&response.await.ok()?) })
     }
 
     /// The ports of a node; `None` if it does not report them. The request is sent before the future
     /// is polled.
     pub(crate) fn ports_of(self: &Rc<Self>, node: NodeId) -> Pending<Option<NodePorts>> {
         let response = self.request(node, NodeRequestKind::Ports);
-        Box::pin(async move { decode(&response.await?) })
+        Box::pin(async move { decode(&response.await.ok()?) })
     }
 
-    /// Runs an admin query on a node; `None` on a timeout. The request is sent before the future is
-    /// polled.
+    /// Runs an admin query on a node. The request is sent before the future is polled.
     pub(crate) fn query_node(
         self: &Rc<Self>,
         node: NodeId,
-        digest: AdminPeerQuery,
-    ) -> Pending<Option<Vec<u8>>> {
-        self.request(node, NodeRequestKind::AdminQuery(digest))
+        query: AdminPeerQuery,
+    ) -> Pending<Result<Vec<u8>, PeerError>> {
+        self.request(node, NodeRequestKind::AdminQuery(query))
     }
 
     /// Forwards a Nacos request to another node; `None` on a timeout.
@@ -114,7 +112,8 @@ impl ClusterMember {
         home: NodeId,
         forwarded: ForwardedRequest,
     ) -> Pending<Option<Vec<u8>>> {
-        self.request(home, NodeRequestKind::Forwarded(forwarded))
+        let response = self.request(home, NodeRequestKind::Forwarded(forwarded));
+        Box::pin(async move { response.await.ok() })
     }
 
     /// Fetches the client count of each node from the leader.
@@ -122,7 +121,7 @@ impl ClusterMember {
         self: &Rc<Self>,
         leader: NodeId,
     ) -> Option<BTreeMap<NodeId, u64>> {
-        decode(&self.request(leader, NodeRequestKind::Clients).await?)
+        decode(&self.request(leader, NodeRequestKind::Clients).await.ok()?)
     }
 
     /// Starts or stops the meta role on a node. If a node that is to stop does not respond, the
@@ -133,7 +132,7 @@ impl ClusterMember {
         runs: bool,
     ) -> Result<(), String> {
         let mut answer = self.request(node, NodeRequestKind::RunMeta(runs)).await;
-        if answer.is_none() && !runs {
+        if answer.is_err() && !runs {
             let leads = self.wait_until(|| self.leader().is_some());
             let _ = rt::timeout(META_CHANGE_TIMEOUT / 3, leads).await;
             let leader = self.leader();
@@ -143,19 +142,19 @@ impl ClusterMember {
                 .await;
         }
         let silent = || Err("the node did not respond".to_owned());
-        let answer = answer.and_then(|answer| decode(&answer));
+        let answer = answer.ok().and_then(|answer| decode(&answer));
         answer.unwrap_or_else(silent)
     }
 
     /// Serves a request for this node, or relays it to its target.
     pub(super) async fn on_node_request(self: Rc<Self>, request: NodeRequest) -> Option<Vec<u8>> {
         if request.target != self.me().id {
-            return self.send_request(request.target, &request).await;
+            return self.send_request(request.target, &request).await.ok();
         }
         let node = self.node.admin.upgrade()?;
         match request.kind {
             NodeRequestKind::Counts => Some(encode(&rollcall_admin::counts(&*node).await.ok()?)),
-            NodeRequestKind::AdminQuery(digest) => peer_queries::answer(node, digest).await,
+            NodeRequestKind::AdminQuery(query) => peer_queries::answer(node, query).await,
             NodeRequestKind::Clients => Some(encode(&self.clients.by_node())),
             NodeRequestKind::RunMeta(runs) => Some(encode(&self.set_meta_role(runs).await)),
             NodeRequestKind::RemoveVoter(node) => Some(encode(&self.remove_voter(node).await)),
@@ -170,36 +169,50 @@ impl ClusterMember {
         }
     }
 
-    fn request(self: &Rc<Self>, target: NodeId, kind: NodeRequestKind) -> Pending<Option<Vec<u8>>> {
+    fn request(
+        self: &Rc<Self>,
+        target: NodeId,
+        kind: NodeRequestKind,
+    ) -> Pending<Result<Vec<u8>, PeerError>> {
         let (responder, response) = oneshot::channel();
         let member = Rc::clone(self);
         rt::spawn(async move {
             let request = NodeRequest { target, kind };
-            let answer = if target == member.me().id || member.links.is_up(target) {
-                member.on_node_request(request).await
+            let answer = if target == member.me().id {
+                member
+                    .on_node_request(request)
+                    .await
+                    .ok_or(PeerError::Declined)
+            } else if member.links.is_up(target) {
+                member.send_request(target, &request).await
             } else {
                 member.send_via_relay(&request).await
             };
             // The requester may have been cancelled.
             let _ = responder.send(answer);
         });
-        Box::pin(async move { response.await.ok()? })
+        Box::pin(async move { response.await.unwrap_or(Err(PeerError::Unreachable)) })
     }
 
-    async fn send_via_relay(&self, request: &NodeRequest) -> Option<Vec<u8>> {
+    async fn send_via_relay(&self, request: &NodeRequest) -> Result<Vec<u8>, PeerError> {
         let connected = self.links.nodes();
         let leader = self.leader().filter(|leader| connected.contains(leader));
-        self.send_request(leader.or(connected.first().copied())?, request)
+        let relay = leader.or(connected.first().copied());
+        self.send_request(relay.ok_or(PeerError::Unreachable)?, request)
             .await
     }
 
-    async fn send_request(&self, node: NodeId, request: &NodeRequest) -> Option<Vec<u8>> {
+    async fn send_request(
+        &self,
+        node: NodeId,
+        request: &NodeRequest,
+    ) -> Result<Vec<u8>, PeerError> {
         let protocol = self.links.protocol(node);
         if protocol.is_some_and(|it| it < request.kind.protocol()) {
-            return None;
+            return Err(PeerError::OlderNode);
         }
         let (body, timeout) = (encode(request), request.kind.timeout());
         let answer = self.links.request(node, NODE_REQUEST, &body, timeout).await;
-        answer.ok()
+        Ok(answer?)
     }
 }

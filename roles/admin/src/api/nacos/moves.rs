@@ -17,7 +17,13 @@ use crate::api::ApiCall;
 use crate::endpoint::NacosMove;
 use crate::gather;
 use crate::node::{AdminNode, ClusterFacts, label};
-use crate::peer_query::{AdminPeerQuery, BalanceQuery};
+use crate::peer_query::BalanceQuery;
+use crate::peers::{ask, peer_queries};
+
+peer_queries! {
+    Transfer(transfers: Transfers) -> json(bool) = Balance(BalanceQuery::Transfer(transfers));
+    NacosListener -> json(Option<SocketAddr>) = Balance(BalanceQuery::NacosListener);
+}
 
 /// `reloadCurrent`, `reloadClient` and `smartReloadCluster`.
 pub(crate) async fn move_clients(
@@ -86,12 +92,12 @@ async fn balance_cluster(node: &dyn AdminNode, cluster: &ClusterFacts, tolerance
     }
     let mut plan = plan_transfers(&counts, tolerance);
     let ordered = members.filter_map(|heavy| {
-        let query = AdminPeerQuery::Balance(BalanceQuery::Transfer(plan.remove(&heavy.id)?));
-        Some((heavy, node.query_peer(heavy.id, query)))
+        let query = Transfer(plan.remove(&heavy.id)?);
+        Some((heavy, ask(node, heavy.id, query)))
     });
     let mut is_done = true;
     for (heavy, answer) in ordered.collect::<Vec<_>>() {
-        if answer.await.is_none() {
+        if answer.await.is_err() {
             tracing::warn!(
                 target: "rollcall::cluster::clients",
                 node = label(heavy),
@@ -130,17 +136,16 @@ pub async fn redirects(node: &dyn AdminNode, transfers: &Transfers, clients: u64
     };
     let asked = cluster.nodes.iter().filter_map(|light| {
         let fraction = fraction(*transfers.get(&light.id)?, clients);
-        let query = AdminPeerQuery::Balance(BalanceQuery::NacosListener);
-        Some((light.id, fraction, node.query_peer(light.id, query)))
+        Some((light.id, fraction, ask(node, light.id, NacosListener)))
     });
     let mut redirects = Vec::new();
     for (id, fraction, answer) in asked.collect::<Vec<_>>() {
         let listener = match answer.await {
-            Some(json) => serde_json::from_slice(&json).unwrap_or_default(),
+            Ok(listener) => listener,
             // An older node does not report its listener. Like the server list, assume the port
             // of this node, unless both are on one host.
-            None if host(&cluster, id) == host(&cluster, cluster.node) => None,
-            None => (node.facts().nacos).map(|it| (Ipv4Addr::UNSPECIFIED, it.port()).into()),
+            Err(_) if host(&cluster, id) == host(&cluster, cluster.node) => None,
+            Err(_) => (node.facts().nacos).map(|it| (Ipv4Addr::UNSPECIFIED, it.port()).into()),
         };
         let to = target(host(&cluster, id), listener);
         redirects.push(Redirect { to, fraction });

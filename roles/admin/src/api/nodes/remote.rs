@@ -17,7 +17,12 @@ use serde::Deserialize;
 use super::{NodeCondition, RoleNode, host_of};
 use crate::Role;
 use crate::node::{AdminNode, NodeFacts};
-use crate::peer_query::{AdminPeerQuery, OperatorQuery};
+use crate::peer_query::OperatorQuery;
+use crate::peers::{ask, peer_queries};
+
+peer_queries! {
+    LookUp(role: Role) -> json(CenterNodes) = Operator(OperatorQuery::CenterNodes(role.as_str().into()));
+}
 
 /// The nodes of one role, by the name of their data center.
 type CenterNodes = BTreeMap<String, Vec<RoleNode>>;
@@ -102,9 +107,7 @@ async fn look_up_through_peer(node: &dyn AdminNode, role: Role) -> Option<Center
     let cluster = node.cluster()?;
     let mut members = cluster.nodes.iter();
     let session = members.find(|it| it.roles.session && !cluster.unready.contains(&it.id))?;
-    let query = OperatorQuery::CenterNodes(role.as_str().to_owned());
-    let answer = node.query_peer(session.id, AdminPeerQuery::Operator(query));
-    serde_json::from_slice(&answer.await?).ok()
+    ask(node, session.id, LookUp(role)).await.ok()
 }
 
 /// Asks all other data centers at once. The result omits those that do not answer in time.
