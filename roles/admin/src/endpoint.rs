@@ -186,22 +186,6 @@ pub(super) enum AdminChange {
 }
 
 impl AdminChange {
-    /// Whether the handler may refuse the change, or skip a part of it, because of this node's settings.
-    pub(super) fn needs_current_settings(self) -> bool {
-        matches!(
-            self,
-            Self::Node(_)
-                | Self::ForgetNode
-                | Self::TimeScale
-                | Self::AddKey
-                | Self::RemoveKey
-                | Self::AddCenter
-                | Self::RemoveCenter
-                | Self::Restore
-                | Self::Config(ConfigAction::Import)
-        )
-    }
-
     /// The admin role that the change requires.
     pub(super) fn required_role(self) -> AdminRole {
         match self {

@@ -365,12 +365,6 @@ impl AdminServer {
         call: &ApiCall,
     ) -> Result<HttpResponse, ApiError> {
         let node = &*self.node;
-        if change.needs_current_settings() {
-            let caught_up = crate::settings::catch_up(node).await;
-            caught_up.map_err(|error| ApiError::Unavailable {
-                why: error.to_string(),
-            })?;
-        }
         match change {
             AdminChange::Connections(action) => api::clients::connections(node, call, action).await,
             AdminChange::LocalClients(action) => {

@@ -3,12 +3,13 @@
 //! This node may not have applied a change that another has acknowledged. A command carries the version
 //! that it is based on, so it proves its own decision. Any other outcome needs a Raft barrier.
 
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::gateway::stored::{StoredWriter, WriteStep};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::meta::{MetaCommand, MetaRefusal, MetaState};
 
-use crate::node::{AdminNode, ProposalError};
+use crate::node::{AdminNode, ProposalError, split_refusal};
 
 /// Why a change that was decided is not known to be applied.
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +64,37 @@ pub async fn update<E>(
         }
     }
     Err(UpdateError::Contended)
+}
+
+/// [`update`] for the admin API. The inner error is the reason for a refusal, by `decide` or by the
+/// meta state.
+pub(crate) async fn change(
+    node: &dyn AdminNode,
+    decide: impl Fn(&MetaState) -> Result<Result<Option<MetaCommand>, String>, ApiError>,
+) -> Result<Result<(), String>, ApiError> {
+    let step = |state: &MetaState| match decide(state) {
+        Ok(Ok(command)) => Ok(command.into()),
+        failed => Err(failed.map(|it| it.map(drop))),
+    };
+    match update(node, step).await {
+        Ok(Ok(_)) => Ok(Ok(())),
+        Ok(Err(failed)) => failed,
+        Err(UpdateError::Proposal(error)) => {
+            Ok(split_refusal(Err(error))?.map_err(|it| it.to_string()))
+        }
+        Err(error) => Err(unavailable(&error)),
+    }
+}
+
+/// [`catch_up`] for an admin change that depends on more than the value that it writes, so that the
+/// version of that value proves nothing.
+pub(crate) async fn require_current(node: &dyn AdminNode) -> Result<(), ApiError> {
+    catch_up(node).await.map_err(|error| unavailable(&error))
+}
+
+fn unavailable(error: &impl ToString) -> ApiError {
+    let why = error.to_string();
+    ApiError::Unavailable { why }
 }
 
 /// Waits until this node has applied every change that any node has acknowledged.

@@ -3,12 +3,11 @@
 use std::net::IpAddr;
 
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::meta::MetaState;
 use rollcall_core::meta::address_lists::AddressList;
-use rollcall_core::meta::{MetaRefusal, MetaState};
 
 use crate::node::AdminNode;
-use crate::node::split_refusal;
-use crate::settings::{self, UpdateError};
+use crate::settings;
 
 /// Applies `change` to the list, again if another change came first. Writes nothing if the list
 /// stays the same.
@@ -16,17 +15,11 @@ pub(super) async fn update(
     node: &dyn AdminNode,
     list: AddressList,
     change: impl Fn(&mut Vec<IpAddr>),
-) -> Result<Result<(), MetaRefusal>, ApiError> {
+) -> Result<Result<(), String>, ApiError> {
     let decide = |state: &MetaState| {
         let mut ips = list.read(state);
         change(&mut ips);
-        Ok(list.replace(state, ips).into())
+        Ok(Ok(list.replace(state, ips)))
     };
-    match settings::update(node, decide).await {
-        Ok(decided) => Ok(decided.map(drop)),
-        Err(UpdateError::Proposal(error)) => split_refusal(Err(error)),
-        Err(error) => Err(ApiError::Unavailable {
-            why: error.to_string(),
-        }),
-    }
+    settings::change(node, decide).await
 }

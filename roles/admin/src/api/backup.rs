@@ -211,6 +211,8 @@ pub(crate) async fn restore(
     let entries = record::to_entries(&backup.configs, node.wall_ms());
     let entries = entries.map_err(|why| ApiError::Invalid { why })?;
     let detail = (!entries.is_empty()).then(|| audit_detail(&entries));
+    // Values that this node has already are skipped.
+    settings::require_current(node).await?;
     // The entries come last, after the keys that protect them.
     let mut commands = commands(node, backup)?;
     let effects = side_effects(&node.meta(), &commands, access.requires_keys);

@@ -15,6 +15,7 @@ use serde_json::json;
 
 use super::{ApiCall, meta};
 use crate::node::{AdminNode, ProposalError};
+use crate::settings;
 
 /// The delay before a failed proposal of a configured data center is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -39,18 +40,21 @@ pub(crate) async fn add(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
             "{name:?} is the local data center; use the name of the remote one"
         )));
     }
-    let existing = Center::all(&node.meta());
-    let exists = existing.iter().any(|center| *center.name == *name);
-    let max = limits::CENTERS_MAX;
-    if !exists && existing.len() >= max {
-        let why = format!("the limit of {max} remote data centers is reached");
-        return Ok(reply::refused(&why));
-    }
-    let center = Center {
-        name: name.into(),
-        servers: servers(call.params.required("servers")?)?,
-    };
-    meta::apply(node, put(node, &center)).await
+    let changed = settings::change(node, |state| {
+        let existing = Center::all(state);
+        let exists = existing.iter().any(|center| *center.name == *name);
+        let max = limits::CENTERS_MAX;
+        if !exists && existing.len() >= max {
+            let why = format!("the limit of {max} remote data centers is reached");
+            return Ok(Err(why));
+        }
+        let center = Center {
+            name: name.into(),
+            servers: servers(call.params.required("servers")?)?,
+        };
+        Ok(Ok(Some(put(node, &center))))
+    });
+    changed.await.map(meta::response)
 }
 
 fn put(node: &dyn AdminNode, center: &Center) -> MetaCommand {
@@ -83,18 +87,19 @@ pub async fn configure(node: Rc<dyn AdminNode>, center: Center) {
 /// `/api/centers/remove?name=`: removes a data center and hides its services.
 pub(crate) async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let name = name(call)?;
-    let existing = Center::all(&node.meta());
-    if !existing.iter().any(|center| *center.name == *name) {
-        return Ok(reply::refused(&format!(
-            "unknown remote data center {name:?}"
-        )));
-    }
-    let data_info_id = Center::id(name);
-    let remove = MetaCommand::Remove {
-        version: meta::next_version(node, &data_info_id),
-        data_info_id,
-    };
-    meta::apply(node, remove).await
+    let changed = settings::change(node, |state| {
+        let existing = Center::all(state);
+        if !existing.iter().any(|center| *center.name == *name) {
+            return Ok(Err(format!("unknown remote data center {name:?}")));
+        }
+        let data_info_id = Center::id(name);
+        let remove = MetaCommand::Remove {
+            version: meta::next_version(node, &data_info_id),
+            data_info_id,
+        };
+        Ok(Ok(Some(remove)))
+    });
+    changed.await.map(meta::response)
 }
 
 pub(crate) fn name(call: &ApiCall) -> Result<&str, ApiError> {

@@ -12,7 +12,7 @@ use rollcall_base::config::SofaFormat;
 use rollcall_base::http::params::{self, Params};
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
 use rollcall_core::meta::address_lists::AddressList;
-use rollcall_core::meta::{MetaCommand, MetaRefusal, OffApp, OffClient};
+use rollcall_core::meta::{MetaCommand, OffApp, OffClient};
 use rollcall_core::model::clients::ClientSelector;
 use rollcall_core::model::names::Name;
 use rollcall_core::query::AdminCommand;
@@ -287,7 +287,7 @@ async fn change(
             let ips = selector.iter().flat_map(|it| &it.ips).copied().collect();
             let is_reduced = kind == PersistentChange::Reduce;
             if let Err(refusal) = mark_reduced(node, ips, is_reduced).await? {
-                return Ok(Err(refusal.to_string()));
+                return Ok(Err(refusal));
             }
             selector.map(|it| it.into_command(ClientAction::Enable))
         }
@@ -304,7 +304,7 @@ async fn mark_reduced(
     node: &dyn AdminNode,
     ips: BTreeSet<IpAddr>,
     is_reduced: bool,
-) -> Result<Result<(), MetaRefusal>, ApiError> {
+) -> Result<Result<(), String>, ApiError> {
     let mark = |reduced: &mut Vec<IpAddr>| {
         reduced.retain(|ip| !ips.contains(ip));
         if is_reduced {

@@ -21,7 +21,7 @@ use super::{ApiCall, health, meta, voter_list};
 use crate::faults::{HealthInputs, NodeLine};
 use crate::node::split_refusal;
 use crate::node::{AdminNode, ClusterFacts};
-use crate::{faults, gather};
+use crate::{faults, gather, settings};
 
 /// `/api/cluster`: the nodes, the leader, and the counts of each node that responds. Ids are
 /// strings, because some JSON parsers lose precision on 64-bit numbers.
@@ -145,6 +145,8 @@ pub(crate) async fn set_state(
     call: &ApiCall,
     state: NodeState,
 ) -> Result<HttpResponse, ApiError> {
+    // Another node may have been drained a moment ago.
+    settings::require_current(node).await?;
     let cluster = require_cluster(node)?;
     let target = find(&cluster, call.params.required("node")?)?.id;
     let leaving = cluster.slots.map(|slots| slots.leaving).unwrap_or_default();
@@ -167,21 +169,23 @@ pub(crate) async fn set_state(
 
 /// `/api/cluster/forget?node=`: declares that a node that is down or stopped will not return.
 pub(crate) async fn forget(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    let (cluster, name) = (require_cluster(node)?, call.params.required("node")?);
-    let Some(absent) = find_absent(&cluster, name)? else {
-        let member = find(&cluster, name)?.label();
-        return Ok(reply::refused(&format!(
-            "node {member} is a member; drain and stop it first"
-        )));
-    };
-    if absent.roles.meta {
-        let (label, id) = (absent.label(), hex(absent.id.0));
-        return Ok(reply::refused(&format!(
-            "node {label} is a meta node; remove it with `rollcall meta remove {id}`"
-        )));
-    }
-    let command = forget_absent_node(&node.meta(), absent.id);
-    meta::apply(node, command).await
+    let changed = settings::change(node, |state| {
+        let (cluster, name) = (require_cluster(node)?, call.params.required("node")?);
+        let Some(absent) = find_absent(&cluster, name)? else {
+            let member = find(&cluster, name)?.label();
+            return Ok(Err(format!(
+                "node {member} is a member; drain and stop it first"
+            )));
+        };
+        if absent.roles.meta {
+            let (label, id) = (absent.label(), hex(absent.id.0));
+            return Ok(Err(format!(
+                "node {label} is a meta node; remove it with `rollcall meta remove {id}`"
+            )));
+        }
+        Ok(Ok(Some(forget_absent_node(state, absent.id))))
+    });
+    changed.await.map(meta::response)
 }
 
 /// The command that records whether a node is drained, so that the state survives the node's

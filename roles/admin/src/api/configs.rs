@@ -18,6 +18,7 @@ use crate::configs::record::{self, ConfigRecord};
 use crate::configs::search::ConfigSearch;
 use crate::configs::{self, ConfigEdit};
 use crate::node::AdminNode;
+use crate::settings;
 
 const KEY_PARAMETERS: [&str; 3] = ["namespace", "group", "dataId"];
 
@@ -175,6 +176,8 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let entries = record::to_entries(&records, node.wall_ms());
     let entries = entries.map_err(|why| ApiError::Invalid { why })?;
     let detail = import::audit_detail(&entries);
+    // The report compares the entries with those of this node.
+    settings::require_current(node).await?;
     let report = if is_dry_run {
         import::check(node, &call.configs, &entries, on_conflict)?
     } else {

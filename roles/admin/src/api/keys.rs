@@ -12,8 +12,8 @@ use rollcall_io::http::HttpResponse;
 use serde_json::json;
 
 use super::{ApiCall, centers, meta, openness};
-use crate::gather;
 use crate::node::AdminNode;
+use crate::{gather, settings};
 
 /// `/api/access`.
 pub(crate) fn list(node: &dyn AdminNode) -> HttpResponse {
@@ -43,6 +43,8 @@ pub(crate) async fn add(
             "access keys are derived from the cluster secret, and this cluster has none; set [cluster] secret_file",
         ));
     };
+    // The checks and the warnings depend on all keys.
+    settings::require_current(node).await?;
     let existing = AccessKey::all(&node.meta());
     if !existing.contains_key(name) && redact(name) != name {
         return Ok(reply::refused(
@@ -103,6 +105,8 @@ pub(crate) async fn remove(
     access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
     let name = centers::name(call)?;
+    // The warnings depend on all keys.
+    settings::require_current(node).await?;
     if AccessKey::find(&node.meta(), name).is_none() {
         return Ok(reply::refused(&format!("unknown access key {name:?}")));
     }

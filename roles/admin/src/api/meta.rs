@@ -255,6 +255,11 @@ pub(crate) async fn apply(
     }
 }
 
+/// The response to a change that may have been refused.
+pub(super) fn response(outcome: Result<(), String>) -> HttpResponse {
+    outcome.map_or_else(|why| reply::refused(&why), |()| reply::success())
+}
+
 /// `/persistentData/query?dataInfoId=`.
 pub(crate) fn provided(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     #[derive(Serialize)]

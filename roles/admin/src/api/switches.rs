@@ -3,7 +3,7 @@
 use rollcall_base::config::SofaFormat;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::meta::address_lists::AddressList;
-use rollcall_core::meta::{MetaCommand, MetaRefusal, Switch};
+use rollcall_core::meta::{MetaCommand, Switch};
 use rollcall_io::http::HttpResponse;
 use serde_json::{Map, json};
 
@@ -66,7 +66,7 @@ pub(crate) async fn set(
         return Ok(reply::success());
     }
     let cleared = address_lists::update(node, AddressList::GrayOpen, Vec::clear).await?;
-    Ok(respond(cleared))
+    Ok(meta::response(cleared))
 }
 
 /// `/stopPushDataSwitch/grayOpen` with `{"ips":[…]}`: replaces the list of clients that receive
@@ -84,12 +84,5 @@ pub(crate) async fn gray_open(
     let ips = ips.map_err(|why| ApiError::Body { why })?;
     let replace = |stored: &mut Vec<_>| stored.clone_from(&ips);
     let replaced = address_lists::update(node, AddressList::GrayOpen, replace).await?;
-    Ok(respond(replaced))
-}
-
-fn respond(outcome: Result<(), MetaRefusal>) -> HttpResponse {
-    match outcome {
-        Ok(()) => reply::success(),
-        Err(refusal) => reply::refused(&refusal.to_string()),
-    }
+    Ok(meta::response(replaced))
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::ApiCall;
 use crate::node::AdminNode;
-use crate::node::split_refusal;
+use crate::settings;
 
 /// `GET /api/nacos/last-ref-time`.
 pub(crate) fn show(node: &dyn AdminNode) -> HttpResponse {
@@ -22,16 +22,13 @@ pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResp
         name: "scale",
         why: "must be milliseconds or legacy".to_owned(),
     })?;
-    let obstacles = node.time_scale_obstacles();
-    if scale == TimeScale::Milliseconds && !obstacles.is_empty() {
-        let why = format!("cannot switch to milliseconds: {}", obstacles.join("; "));
-        return Err(ApiError::Invalid { why });
-    }
-    let command = time_scale::command(&node.meta(), scale);
-    match split_refusal(node.propose(command).await)? {
-        Ok(_) => Ok(show(node)),
-        Err(refusal) => Err(ApiError::Invalid {
-            why: refusal.to_string(),
-        }),
-    }
+    let changed = settings::change(node, |state| {
+        let obstacles = node.time_scale_obstacles().join("; ");
+        if scale == TimeScale::Milliseconds && !obstacles.is_empty() {
+            return Ok(Err(format!("cannot switch to milliseconds: {obstacles}")));
+        }
+        Ok(Ok(Some(time_scale::command(state, scale))))
+    });
+    changed.await?.map_err(|why| ApiError::Invalid { why })?;
+    Ok(show(node))
 }

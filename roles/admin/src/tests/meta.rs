@@ -283,3 +283,26 @@ fn a_lagging_node_does_not_take_a_change_for_one_without_effect() {
     assert!(node.unapplied.borrow().is_empty());
     assert!(GrayOpen.read(&node.meta.borrow()).is_empty());
 }
+
+#[test]
+fn a_lagging_node_removes_a_data_center_that_it_has_not_seen_yet() {
+    use rollcall_core::meta::centers::Center;
+
+    let node = golden();
+    node.cluster.replace(Some(crate::fake::two_nodes()));
+    let west = Center {
+        name: "west".into(),
+        servers: vec!["10.1.0.1:9600".into()],
+    };
+    let added = rollcall_core::meta::MetaCommand::Put {
+        data_info_id: Center::id("west"),
+        version: 1,
+        value: west.value(),
+    };
+    node.unapplied.replace(vec![added]);
+
+    let seen = TestPort::of(&node, META).post("/api/centers/remove?name=west", "");
+
+    assert!(seen.is_ok("application/json", SUCCESS));
+    assert_eq!(node.meta.borrow().value(&Center::id("west")), None);
+}
