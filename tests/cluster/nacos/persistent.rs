@@ -129,3 +129,21 @@ fn only_its_key_or_an_operator_changes_a_protect_threshold() {
     operator(&node).ok("DELETE", "service", "");
     assert_eq!(owner.status("GET", "service", ""), 404);
 }
+
+#[test]
+fn a_persistent_instance_changes_its_cluster_and_keeps_its_override() {
+    let node = node(2);
+    let client = HttpClient::new(&node);
+    let at = |cluster: &str| format!("{}&clusterName={cluster}", instance(80));
+    client.ok("POST", "instance", &at("east"));
+    client.ok("PUT", "instance", &format!("{}&weight=3", instance(80)));
+
+    client.ok("POST", "instance", &at("west"));
+
+    eventually("the instance has moved", || {
+        let hosts = client.hosts();
+        hosts.len() == 1 && hosts[0]["clusterName"] == "west" && hosts[0]["weight"] == 3.0
+    });
+    client.ok("DELETE", "instance", &at("north"));
+    eventually("the instance is gone", || client.hosts().is_empty());
+}

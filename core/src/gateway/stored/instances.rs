@@ -2,13 +2,15 @@
 //!
 //! Each key has its own instance at an address. The first takes the id that older releases use, so
 //! that they can still remove it, and further keys take numbered ids.
+//!
+//! As in Nacos, the cluster is not part of an instance's identity. It is part of the id, where older
+//! releases expect it, so an instance that changes its cluster moves to another id.
 
 use crate::gateway::{Guard, Refusal, RefusalKind};
 use crate::limits;
 use crate::meta::MetaState;
 use crate::model::names::DataInfoId;
 use crate::protocol::nacos::PersistentInstance;
-use crate::protocol::nacos::instance::DEFAULT_CLUSTER;
 
 use super::author::Author;
 
@@ -38,6 +40,11 @@ impl InstanceRecord {
         self.author.as_ref().and_then(Author::name)
     }
 
+    /// Whether a registration with this key at its address takes its place.
+    pub(super) fn yields_to(&self, key_name: Option<&str>, guard: &Guard) -> bool {
+        self.key_name().is_none() || self.key_name() == key_name || guard.is_open()
+    }
+
     fn is_owned(&self, guard: &Guard) -> bool {
         let service = self.persistent.service.id();
         let author = self.author.as_ref();
@@ -45,7 +52,7 @@ impl InstanceRecord {
     }
 }
 
-/// What is stored for the service, host, port and cluster of an instance.
+/// What is stored for the service, host and port of an instance.
 pub(super) struct AddressRecords {
     records: Vec<(DataInfoId, InstanceRecord)>,
     /// The first id without a value.
@@ -53,6 +60,7 @@ pub(super) struct AddressRecords {
 }
 
 impl AddressRecords {
+    /// The records in the instance's own cluster.
     pub(super) fn load(of: &PersistentInstance, meta: &MetaState) -> Self {
         let (mut records, mut free) = (Vec::new(), None);
         for id in (0..limits::NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX).map(|number| of.id(number)) {
@@ -68,24 +76,31 @@ impl AddressRecords {
         Self { records, free }
     }
 
-    /// Like [`Self::load`], but takes the other clusters if the default one has no such instance. SDKs
-    /// send the default name for a call that names none.
+    /// The records in all clusters.
     pub(super) fn find(of: &PersistentInstance, meta: &MetaState) -> Self {
         let mut found = Self::load(of, meta);
-        if found.records.is_empty() && of.instance.cluster == DEFAULT_CLUSTER {
-            let (ip, port, service) = (&of.instance.ip, of.instance.port, of.service.id());
-            let part_of_id = format!("{ip}#{port}#");
-            let all = meta.values_in(PersistentInstance::STORAGE_GROUP);
-            let likely = all.filter(|(id, _)| id.data_id().contains(&part_of_id));
-            let records =
-                likely.filter_map(|(id, _)| Some((id.clone(), InstanceRecord::load(id, meta)?)));
-            found.records.extend(records.filter(|(_, record)| {
-                let stored = &record.persistent;
-                (&stored.instance.ip, stored.instance.port) == (ip, port)
-                    && stored.service.id() == service
-            }));
-        }
+        found.records.extend(Self::in_other_clusters(of, meta));
         found
+    }
+
+    pub(super) fn in_other_clusters(
+        of: &PersistentInstance,
+        meta: &MetaState,
+    ) -> Vec<(DataInfoId, InstanceRecord)> {
+        let (ip, port, service) = (&of.instance.ip, of.instance.port, of.service.id());
+        let address = format!("{ip}#{port}#");
+        let likely = meta.ids_in(PersistentInstance::STORAGE_GROUP).filter(|id| {
+            let name = id.data_id();
+            name.ends_with(&of.service.name) && name.contains(&address)
+        });
+        let records = likely.filter_map(|id| Some((id.clone(), InstanceRecord::load(id, meta)?)));
+        let records = records.filter(|(_, record)| {
+            let stored = &record.persistent;
+            (&stored.instance.ip, stored.instance.port) == (ip, port)
+                && stored.instance.cluster != of.instance.cluster
+                && stored.service.id() == service
+        });
+        records.collect()
     }
 
     /// The id for a registration: that of the author's own instance, of a keyless one, a free one,
@@ -96,7 +111,7 @@ impl AddressRecords {
             found.map(|(id, _)| id.clone())
         };
         let id = find(&|record| record.key_name() == author.name())
-            .or_else(|| find(&|record| record.key_name().is_none() || guard.is_open()))
+            .or_else(|| find(&|record| record.yields_to(author.name(), guard)))
             .or_else(|| self.free.clone())
             .or_else(|| find(&|record| !record.is_owned(guard)));
         id.ok_or_else(|| {

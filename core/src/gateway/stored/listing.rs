@@ -15,7 +15,7 @@ use crate::protocol::nacos::{Instance, PersistentInstance, ServiceSettings, regi
 
 use super::author::Author;
 use super::homes::StoredHomes;
-use super::instances::InstanceRecord;
+use super::instances::{AddressRecords, InstanceRecord};
 use super::settings::SettingsRecord;
 
 /// What the node must do for its stored instances.
@@ -121,7 +121,12 @@ impl StoredListing {
             return;
         }
         let Some(record) = InstanceRecord::load(id, meta) else {
-            return self.remove(id, Cause::Deregistered);
+            let cause = match self.instances.get(id) {
+                // A deregistration would end the override of the address.
+                Some(listed) if listed.has_changed_cluster(meta) => Cause::Replaced,
+                _ => Cause::Deregistered,
+            };
+            return self.remove(id, cause);
         };
         let service = record.persistent.service.id();
         let Some(grant) = Author::grant(record.author.as_ref(), guard, &service) else {
@@ -237,6 +242,12 @@ impl StoredListing {
 impl ListedInstance {
     fn id(&self) -> RegisterId {
         register_id(&self.record.persistent.instance)
+    }
+
+    fn has_changed_cluster(&self, meta: &MetaState) -> bool {
+        let others = AddressRecords::in_other_clusters(&self.record.persistent, meta);
+        let key_name = self.record.key_name();
+        others.iter().any(|(_, it)| it.key_name() == key_name)
     }
 
     /// Host names are not resolved, so an instance that has one is not probed.

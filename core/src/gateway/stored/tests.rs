@@ -240,7 +240,7 @@ fn of_two_concurrent_first_registrations_only_one_takes_the_id() {
     let steps = ["a", "b"].map(|name| node.step(&key(name), &register(AT)));
 
     let results = steps.map(|step| match step {
-        Ok(WriteStep::Finish(command)) => node.meta.apply(command).is_ok(),
+        Ok(WriteStep::Prepare(command)) => node.meta.apply(command).is_ok(),
         other => panic!("{other:?}"),
     });
 
@@ -416,9 +416,6 @@ fn a_deregistration_without_a_cluster_finds_the_own_instance_at_its_address_in_a
         node.store(&key("a"), &StoredChange::Register(persistent));
     }
     node.effects();
-    let mut of_other_cluster = instance(AT);
-    of_other_cluster.instance.cluster = "west".to_owned();
-    node.store(&key("a"), &StoredChange::Deregister(of_other_cluster));
     let mut of_other_service = instance(AT);
     of_other_service.service.name = "cart".to_owned();
 
@@ -431,4 +428,75 @@ fn a_deregistration_without_a_cluster_finds_the_own_instance_at_its_address_in_a
 
     node.store(&key("a"), &deregister(AT));
     assert_eq!(node.effects(), ["unpublish a"]);
+}
+
+fn in_cluster(cluster: &str) -> PersistentInstance {
+    let mut persistent = instance(AT);
+    persistent.instance.cluster = cluster.to_owned();
+    persistent
+}
+
+fn stored_clusters(node: &Node) -> Vec<String> {
+    let ids = node.meta.ids_in(PersistentInstance::STORAGE_GROUP);
+    let clusters = ids.filter_map(|id| id.data_id().split('#').nth(2));
+    let mut clusters: Vec<_> = clusters.map(str::to_owned).collect();
+    clusters.sort();
+    clusters
+}
+
+#[test]
+fn a_registration_in_another_cluster_replaces_only_the_own_instance_and_leaves_no_gap() {
+    let mut node = Node::with_keys(&["a", "b"]);
+    node.store(&key("a"), &StoredChange::Register(in_cluster("east")));
+    node.store(&key("b"), &StoredChange::Register(in_cluster("north")));
+    node.effects();
+
+    node.store(&key("a"), &register(AT));
+
+    assert_eq!(node.effects(), ["publish a 10.0.0.7:80", "expire a"]);
+    assert_eq!(stored_clusters(&node), ["DEFAULT", "north"]);
+    node.store(&key("a"), &StoredChange::Deregister(in_cluster("north")));
+    assert_eq!(node.effects(), ["unpublish a"]);
+}
+
+#[test]
+fn an_address_that_an_older_release_stored_in_several_clusters_stays_until_its_next_write() {
+    for (change, left) in [
+        (StoredChange::Register(in_cluster("east")), &["east"][..]),
+        (StoredChange::Deregister(in_cluster("east")), &[]),
+    ] {
+        let mut node = Node::with_keys(&[]);
+        for stored in ["east", "north", "west"].map(in_cluster) {
+            node.put(stored.id(0), &stored.value(None::<&Author>));
+        }
+        assert_eq!(node.effects().len(), 3);
+
+        node.store(&Author::default(), &change);
+
+        assert_eq!(stored_clusters(&node), left);
+    }
+}
+
+#[test]
+fn concurrent_registrations_in_two_clusters_leave_one_instance() {
+    for clusters in [["east", "west"], ["west", "east"]] {
+        let mut node = Node::with_keys(&["a"]);
+        let mut open = Vec::from(clusters.map(|it| StoredChange::Register(in_cluster(it))));
+
+        for _ in 0..8 {
+            let steps: Vec<_> = open.iter().map(|it| node.step(&key("a"), it)).collect();
+            let mut steps = steps.into_iter();
+            open.retain(|_| match steps.next().unwrap().unwrap() {
+                WriteStep::Prepare(command) => {
+                    drop(node.meta.apply(command));
+                    true
+                }
+                WriteStep::Finish(command) => node.meta.apply(command).is_err(),
+                WriteStep::Done => false,
+            });
+            assert!(!stored_clusters(&node).is_empty());
+        }
+
+        assert_eq!((open.len(), stored_clusters(&node).len()), (0, 1));
+    }
 }

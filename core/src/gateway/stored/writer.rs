@@ -21,7 +21,7 @@ use super::settings::SettingsRecord;
 /// A change that a client asks for.
 #[derive(Clone, Debug)]
 pub enum StoredChange {
-    /// Stores an instance, in place of the client's previous one at that address.
+    /// Stores an instance, in place of the client's previous one at that address in any cluster.
     Register(PersistentInstance),
     /// Removes the instance at this address, if there is one.
     Deregister(PersistentInstance),
@@ -134,10 +134,7 @@ impl StoredWriter {
         check_client(write.address, meta)?;
         let (author, guard) = (&write.author, &self.guard);
         match &write.change {
-            StoredChange::Register(persistent) => {
-                let id = AddressRecords::load(persistent, meta).id_for(author, guard)?;
-                self.put(id, persistent.value(Some(author)), meta)
-            }
+            StoredChange::Register(persistent) => self.register(persistent, author, meta),
             StoredChange::Deregister(persistent) => {
                 let records = AddressRecords::find(persistent, meta);
                 Ok(match &records.changeable_by(author, guard)?[..] {
@@ -149,7 +146,7 @@ impl StoredWriter {
                 })
             }
             StoredChange::Edit(persistent, edit) => {
-                let records = AddressRecords::load(persistent, meta);
+                let records = AddressRecords::find(persistent, meta);
                 let records = records.changeable_by(author, guard)?;
                 self.edit(records, edit, meta)
             }
@@ -170,6 +167,47 @@ impl StoredWriter {
                 Ok(WriteStep::Finish(removal(&id, meta)))
             }
         }
+    }
+
+    /// Stores an instance, and then removes those that it replaces in other clusters.
+    ///
+    /// A record is removed only in favor of one with a higher version and id, in that order, so
+    /// concurrent registrations in two clusters cannot remove each other.
+    fn register(
+        &mut self,
+        persistent: &PersistentInstance,
+        author: &Author,
+        meta: &MetaState,
+    ) -> Result<WriteStep, Refusal> {
+        let value = persistent.value(Some(author));
+        let mut ids =
+            (0..limits::NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX).map(|it| persistent.id(it));
+        let Some(id) = ids.find(|id| meta.value(id) == Some(&*value)) else {
+            let id = AddressRecords::load(persistent, meta).id_for(author, &self.guard)?;
+            // A lagging node sees the other clusters only after this commit.
+            return Ok(match self.put(id, value, meta)? {
+                WriteStep::Finish(command) => WriteStep::Prepare(command),
+                step => step,
+            });
+        };
+        let mut replaced = AddressRecords::in_other_clusters(persistent, meta);
+        replaced
+            .retain(|(other, record)| *other != id && record.yields_to(author.name(), &self.guard));
+        let Some((other, _)) = replaced.pop() else {
+            return Ok(WriteStep::Done);
+        };
+        let other_version = version_of(&other, meta);
+        Ok(if (version_of(&id, meta), &id) < (other_version, &other) {
+            WriteStep::Prepare(MetaCommand::Put {
+                data_info_id: id,
+                version: other_version.saturating_add(1),
+                value,
+            })
+        } else if replaced.is_empty() {
+            WriteStep::Finish(removal(&other, meta))
+        } else {
+            WriteStep::Prepare(removal(&other, meta))
+        })
     }
 
     /// Edits the next of the instances that the edit would change. Each keeps its author.

@@ -108,6 +108,11 @@ impl MetaState {
         ids.filter_map(move |id| Some((id, self.value(id)?)))
     }
 
+    /// The ids of [`Self::values_in`], without the cost of looking up each value.
+    pub(crate) fn ids_in(&self, group: &str) -> impl Iterator<Item = &DataInfoId> {
+        self.group(group).into_iter().flat_map(|group| &group.ids)
+    }
+
     /// Checks that a client may store `value_bytes` under `id`. A value that does not grow always
     /// fits.
     pub fn check_client_room(
