@@ -71,7 +71,8 @@ fn heartbeats_keep_an_instance_healthy_and_an_operator_can_disable_it(cores: usi
     eventually("the instance is enabled", || healthy("false") == 1);
     eventually("the instance is gone", || healthy("false") == 0);
     assert_eq!(beat(), UNKNOWN);
-    assert_eq!(ask("PUT", "?weight=2&").status, 404);
+    assert_eq!(ask("PUT", "?weight=2&").body, "ok");
+    assert_eq!(beat(), UNKNOWN, "an update registers nothing");
 }
 on_one_and_two_cores!(heartbeats_keep_an_instance_healthy_and_an_operator_can_disable_it);
 

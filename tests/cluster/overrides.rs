@@ -297,7 +297,7 @@ fn an_override_changes_only_its_parameters_and_is_written_once() {
     }
 
     subscriber.list_of(&["bolt://[FE80:0::1]:80/p?a=%41+é&weight=7&&b"]);
-    assert_eq!(nacos(&node, "PUT", "shop", B, "weight=7"), 404);
+    assert_eq!(nacos(&node, "PUT", "unknown", B, "weight=7"), 404);
     change(&node, "shop", "fe80::1:80", "weight=8");
     eventually("the last change is audited", || {
         audited(&node).iter().any(|it| it.contains("weight=8"))

@@ -24,7 +24,7 @@ use super::peer_query::HistoryQuery;
 use super::peers::{ask_all, peer_queries};
 use super::survey::SurveyResults;
 
-pub(super) use notes::{OverrideNote, attributed};
+pub(super) use notes::{ListVersion, OverrideNote, attributed};
 
 peer_queries! {
     Search(filter: HistoryFilter) -> json(HistoryPage) = History(HistoryQuery::Search(filter));

@@ -47,7 +47,17 @@ pub(crate) async fn change(
         metadata: change.metadata.clone(),
         ..Edits::default()
     };
-    let occupancy = listing::occupancy(node, service, address, added.metadata_bytes()).await?;
+    let added_bytes = added.metadata_bytes();
+    let mut occupancy = listing::occupancy(node, service, address, added_bytes).await?;
+    // As in Nacos, a change may precede its instance, but not its service.
+    let is_early = change.may_precede && occupancy.registrations.is_empty();
+    let change = &OverrideChange {
+        may_precede: is_early && listing::is_known(node, service).await?,
+        ..change.clone()
+    };
+    if change.may_precede && added_bytes > 0 {
+        occupancy.has_room &= has_room(node, service, added_bytes).await;
+    }
     let id = overrides::id(service, address);
     let decide = |settings: &MetaState| decide(settings, caller, &id, change, &occupancy);
     // The note needs the override as it was just before the change.

@@ -147,3 +147,21 @@ fn a_persistent_instance_changes_its_cluster_and_keeps_its_override() {
     client.ok("DELETE", "instance", &at("north"));
     eventually("the instance is gone", || client.hosts().is_empty());
 }
+
+#[test]
+fn an_early_update_applies_only_to_the_instance_of_its_key() {
+    let node = node(1);
+    let [owner, other] = ["owner", "other"].map(|name| client_with_key(&node, name));
+    owner.ok("POST", "instance", &instance(80));
+    eventually("the service exists", || owner.ports() == [80]);
+
+    for (client, port) in [(&owner, 81), (&other, 82)] {
+        let at = instance(port);
+        client.ok("PUT", "instance", &format!("{at}&enabled=false"));
+        owner.ok("POST", "instance", &at);
+    }
+
+    eventually("only the owner's update applies", || {
+        owner.ports() == [80, 82]
+    });
+}

@@ -63,8 +63,6 @@ fn an_update_keeps_omitted_fields_and_replaces_earlier_metadata_edits() {
         field(&client, "metadata") == [json!({"version": "1", "b": "2"})]
     });
     assert_eq!(field(&client, "weight"), [json!(3.0)]);
-    let unknown = "ip=10.0.0.7&port=81&weight=2";
-    assert_eq!(client.status("PUT", "instance", unknown), 404);
 }
 
 #[test]
@@ -95,4 +93,27 @@ fn a_batch_edits_the_metadata_of_all_or_some_instances() {
         client.status("PUT", batch, "metadata=a%3D1&instances=x"),
         400
     );
+}
+
+#[test]
+fn an_update_that_precedes_the_registration_applies_if_the_service_exists() {
+    let node = node(2);
+    let client = HttpClient::new(&node);
+    let (leased, persistent) = (
+        "ip=10.0.0.7&port=81",
+        "ip=a.invalid&port=82&ephemeral=false",
+    );
+    let update = |at: &str| client.status("PUT", "instance", &format!("{at}&weight=3"));
+    assert_eq!(update(ADDRESS), 404);
+    client.ok("POST", "service", "protectThreshold=0.1");
+
+    assert_eq!([ADDRESS, leased, persistent].map(update), [200; 3]);
+
+    assert!(client.hosts().is_empty());
+    let _provider = register(&node, 80);
+    client.ok("POST", "instance", leased);
+    client.ok("POST", "instance", persistent);
+    eventually("all instances have the weight", || {
+        field(&client, "weight") == [3.0; 3]
+    });
 }

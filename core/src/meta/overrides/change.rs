@@ -25,6 +25,9 @@ pub struct OverrideChange {
     pub metadata: BTreeMap<String, Option<String>>,
     /// Whether earlier changes of the metadata are discarded first.
     pub replaces_metadata: bool,
+    /// Whether an address without an instance accepts the change, for the author's next registration.
+    /// An operator's change applies to that of any key.
+    pub may_precede: bool,
     /// Whether the override outlives the instance. Only operators pin.
     pub pinned: Option<bool>,
     /// Removes the override. The other fields are ignored.
@@ -149,6 +152,11 @@ impl Override {
         }
         match (is_entitled, present) {
             (true, _) => Ok(next.pruned()),
+            (false, []) if change.may_precede => {
+                let expected = Registration::expected(own.unwrap_or(Scope::Keyless));
+                next.change_own(author, change, expected)?;
+                Ok(next.pruned())
+            }
             (false, []) => Err(OverrideRefusal::NoInstance),
             (false, _) => Err(OverrideRefusal::OtherOwner),
         }
@@ -190,7 +198,7 @@ impl Override {
         change: &OverrideChange,
         present: &[Registration],
     ) -> Result<Self, OverrideRefusal> {
-        if present.is_empty() && self.is_empty() && !change.pins() {
+        if present.is_empty() && self.is_empty() && !change.pins() && !change.may_precede {
             return Err(OverrideRefusal::NoInstance);
         }
         if change.lift {
@@ -203,11 +211,13 @@ impl Override {
             all.registrations = present[..present.len().min(limits::OVERRIDE_OWNERS_MAX)].to_vec();
         } else if all.registrations.is_empty() {
             let recorded = next.entries().iter().flat_map(|it| &it.registrations);
-            all.registrations = recorded.copied().collect();
+            // A key that has never registered the address must not be able to end this entry.
+            all.registrations = recorded.filter(|it| !it.is_expected()).copied().collect();
         }
         // A pin preserves what the instance shows, if that is the same for all its registrations.
         if change.pins()
             && let [only] = next.entries()
+            && !all.registrations.is_empty()
             && all.registrations.iter().all(|it| it.scope == only.scope)
         {
             all.edits = only.edits.clone();

@@ -223,6 +223,20 @@ impl Scope {
 }
 
 impl Registration {
+    /// Stands for a registration that the owner has yet to make.
+    pub(super) fn expected(scope: Scope) -> Self {
+        Self {
+            scope,
+            id: 0,
+            registered_ms: 0,
+            is_disabled: false,
+        }
+    }
+
+    pub(super) fn is_expected(&self) -> bool {
+        *self == Self::expected(self.scope)
+    }
+
     /// The registrations at an address, one per owner.
     pub fn all_at<'a>(
         address: &InstanceAddress,

@@ -495,3 +495,58 @@ fn only_the_entries_of_a_revoked_author_end() {
 
     assert_eq!(["a", "b"].map(|it| shop.shown(it)), [TEXT, OFFLINE]);
 }
+
+fn early(change: OverrideChange) -> OverrideChange {
+    OverrideChange {
+        may_precede: true,
+        ..change
+    }
+}
+
+#[test]
+fn an_early_update_applies_to_the_registration_until_it_is_deregistered() {
+    for (author, owner) in [(Author::Operator, "a"), (key("a"), "a"), (key(""), "")] {
+        let mut shop = Shop::with(&[]);
+        shop.change(&author, early(enabled(false))).unwrap();
+        shop.wait(59);
+
+        shop.register(owner, TEXT);
+        shop.wait(100);
+        assert_eq!(shop.shown(owner), OFFLINE);
+
+        shop.deregister(owner);
+        shop.commit_endings();
+        shop.register(owner, TEXT);
+        assert_eq!(shop.shown(owner), TEXT);
+    }
+}
+
+#[test]
+fn an_early_update_spares_other_keys_and_ends_after_a_minute() {
+    for author in [key("b"), key("")] {
+        let mut shop = Shop::with(&[]);
+        shop.change(&author, early(enabled(false))).unwrap();
+
+        shop.register("a", TEXT);
+
+        assert_eq!(shop.shown("a"), TEXT);
+        shop.wait(61);
+        assert!(shop.stored().is_empty());
+        let refusal = shop.change(&author, early(enabled(false)));
+        assert_eq!(refusal, Err(OverrideRefusal::OtherOwner));
+    }
+}
+
+#[test]
+fn an_early_update_gives_a_key_no_influence_on_the_override_of_an_operator() {
+    for change in [early(enabled(false)), pinned(enabled(false))] {
+        let mut shop = Shop::with(&[]);
+        shop.change(&key("b"), early(weight(0.0))).unwrap();
+        shop.change(&Author::Operator, change).unwrap();
+
+        let lifted = shop.change(&key("b"), lift());
+        shop.register("a", TEXT);
+
+        assert_eq!(shop.shown("a"), OFFLINE, "{lifted:?}");
+    }
+}

@@ -9,15 +9,19 @@ use rollcall_core::limits;
 use rollcall_core::meta::overrides::Registration;
 use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
 use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
+use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_core::protocol::nacos::ServiceSettings;
 use rollcall_core::query::{ListedPublishers, Query, QueryResult};
 use rollcall_meta::database::encode;
 use serde::{Deserialize, Serialize};
 
-use crate::gather::cores;
+use crate::gather::{cores, find_datum};
+use crate::history::ListVersion;
 use crate::node::AdminNode;
-use crate::peer_query::OverrideQuery;
+use crate::peer_query::{OverrideQuery, PeerError};
 use crate::peers::{ask, peer_queries};
+use crate::settings;
 
 peer_queries! {
     OccupancyAt(of: DataInfoId, at: InstanceAddress, bytes: usize) -> bincode(Result<Occupancy, Refusal>)
@@ -71,6 +75,27 @@ pub(super) async fn publishers(
         Ok(answer) => answer,
         Err(_) => from_digest(node, owner, service).await,
     }
+}
+
+/// Whether a service has had a publisher, as far as its owner remembers, or was created.
+pub(super) async fn is_known(node: &dyn AdminNode, service: &DataInfoId) -> Result<bool, Refusal> {
+    let version = match remote_owner(node, service) {
+        Some(owner) => match ask(node, owner, ListVersion(service.clone())).await {
+            Ok(version) => version,
+            Err(PeerError::OlderNode | PeerError::Declined) => None,
+            Err(_) => return Err(unavailable("its node did not respond")),
+        },
+        None => match find_datum(node, service).await {
+            Ok(datum) => datum.map(|it| it.version),
+            Err(error) => return Err(unavailable(&error.to_string())),
+        },
+    };
+    if version > Some(DatumVersion::UNKNOWN.wire()) {
+        return Ok(true);
+    }
+    let caught_up = settings::catch_up(node).await;
+    caught_up.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?;
+    Ok(node.meta().value(&ServiceSettings::id(service)).is_some())
 }
 
 /// Whether the list of a service can grow by `bytes`. It can unless its owner says otherwise.

@@ -208,7 +208,7 @@ impl Nacos {
     }
 
     /// Changes an override. A persistent instance is stored a moment before it is listed, so the
-    /// change waits for one that is.
+    /// change waits for one that is. Any other change may precede its instance.
     async fn override_instance(
         &self,
         request: &FormRequest<'_>,
@@ -216,22 +216,28 @@ impl Nacos {
         change: OverrideChange,
     ) -> Result<(), Refusal> {
         let (service, address) = (self.id_of(&named.service), address_of(&named.instance)?);
-        let attempt = || {
-            let (address, change) = (address.clone(), change.clone());
+        let attempt = |may_precede| {
+            let change = OverrideChange {
+                may_precede,
+                ..change.clone()
+            };
             self.gateway
-                .change_override(request.caller, &service, address, change)
+                .change_override(request.caller, &service, address.clone(), change)
         };
-        let mut result = attempt().await;
+        let mut result = attempt(named.instance.ephemeral).await;
         if named.instance.ephemeral || !result.as_ref().is_err_and(is_not_found) {
             return result;
         }
         // An empty edit fails unless the instance is stored.
         let exists = StoredChange::Edit(named.clone(), InstanceEdit::default());
-        self.store(request, exists).await?;
+        match self.store(request, exists).await {
+            Err(refusal) if is_not_found(&refusal) => return attempt(true).await,
+            stored => stored?,
+        }
         let until = Clock::monotonic() + limits::NACOS_LIST_TIMEOUT;
         while result.as_ref().is_err_and(is_not_found) && Clock::monotonic() < until {
             rt::sleep(limits::NACOS_LIST_TIMEOUT / 50).await;
-            result = attempt().await;
+            result = attempt(false).await;
         }
         result
     }
