@@ -1,13 +1,21 @@
 //! Identifies the handler of each route, and the admin role that each change requires.
 
+use std::pin::Pin;
+use std::rc::Rc;
+
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{AdminRole, Permission};
 use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::Switch;
+use rollcall_io::http::HttpResponse;
 
-use super::Role;
+use super::api::ApiCall;
+use super::{AdminNode, Role};
+
+type Responding<'a> = Pin<Box<dyn Future<Output = Result<HttpResponse, ApiError>> + 'a>>;
 
 /// The handler of a route.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Endpoint {
     Health(Role),
     Alive,
@@ -37,13 +45,9 @@ pub(super) enum Endpoint {
     SignOut,
 
     Change(AdminChange),
-    ClientsOffQuery,
-    ClientsOffByZone,
-
-    Discovery(DiscoveryEndpoint),
-    Session(SessionEndpoint),
-    Data(DataEndpoint),
-    Meta(MetaEndpoint),
+    Nacos(NacosView),
+    /// A read that needs the cores, and nothing of the server but the node.
+    Read(for<'a> fn(&'a Rc<dyn AdminNode>, &'a ApiCall) -> Responding<'a>),
 }
 
 impl Endpoint {
@@ -94,62 +98,6 @@ pub(super) enum Listing {
     Services,
     Registrations,
     Clients,
-}
-
-/// The endpoints from which clients get the list of session servers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DiscoveryEndpoint {
-    Servers,
-    ServersJson,
-    ServersWithWeight,
-    ServersOfDataCenter,
-    ServersAlive,
-    ConnectionNumber,
-}
-
-/// The read-only endpoints of the session port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SessionEndpoint {
-    RegistrationsById,
-    RegistrationsByConnection,
-    Count,
-    PushSwitch,
-    Ids,
-    IdsChecksum,
-    IdsByCount,
-    Publishers,
-    ZonePublishers,
-    ClientServices,
-    CheckVersion,
-    ServerList,
-    Nacos(NacosView),
-    Connections,
-    ConnectionDetails,
-}
-
-/// The read-only endpoints of the data port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DataEndpoint {
-    Datum,
-    StoredByConnection,
-    DatumCount,
-    DatumSizes,
-    DatumSummary,
-    DatumIds,
-    ServerList,
-}
-
-/// The read-only endpoints of the meta port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum MetaEndpoint {
-    Nodes,
-    Peers,
-    PushSwitch,
-    RenewSwitches,
-    DecisionMode,
-    Provided,
-    DataCenter,
-    ShutdownQuery,
 }
 
 /// An endpoint that changes something.

@@ -5,42 +5,47 @@ use rollcall_base::http::reply::Produces;
 use rollcall_core::meta::Switch;
 
 use super::{Route, change, get, post_query, vital};
-use crate::endpoint::Endpoint::{Data, Discovery, Meta, Session};
-use crate::endpoint::{
-    AdminChange, ClientAction, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint,
-    PersistentChange, SessionEndpoint,
-};
+use crate::api::session_nodes::{self, Reach};
+use crate::api::{clients, data, discovery, meta, nodes, session, switches, voters};
+use crate::endpoint::{AdminChange, ClientAction, Endpoint, PersistentChange};
+
+/// An [`Endpoint::Read`] whose handler may await.
+macro_rules! read {
+    (|$node:pat_param, $call:pat_param| $response:expr) => {
+        Endpoint::Read(|$node, $call| Box::pin(async move { $response }))
+    };
+}
 
 pub(super) static SESSION: &[Route] = &[
     vital(
         "/api/servers/query",
         Produces::Text,
-        Discovery(DiscoveryEndpoint::Servers),
+        read!(|node, call| discovery::servers(&**node, call)),
     ),
     vital(
         "/api/servers/query.json",
         Produces::Json,
-        Discovery(DiscoveryEndpoint::ServersJson),
+        read!(|node, call| discovery::servers_json(&**node, call)),
     ),
     vital(
         "/api/servers/queryWithWeight",
         Produces::Text,
-        Discovery(DiscoveryEndpoint::ServersWithWeight),
+        read!(|node, call| discovery::servers_with_weight(&**node, call).await),
     ),
     vital(
         "/api/servers/dataCenter",
         Produces::Json,
-        Discovery(DiscoveryEndpoint::ServersOfDataCenter),
+        read!(|node, call| discovery::servers_of_data_center(&**node, call)),
     ),
     vital(
         "/api/servers/alive",
         Produces::Anything,
-        Discovery(DiscoveryEndpoint::ServersAlive),
+        read!(|_, call| Ok(discovery::alive(call))),
     ),
     vital(
         "/api/servers/connectionNum",
         Produces::Text,
-        Discovery(DiscoveryEndpoint::ConnectionNumber),
+        read!(|node, _| discovery::connection_number(&**node).await),
     ),
     change(
         Method::POST,
@@ -74,7 +79,7 @@ pub(super) static SESSION: &[Route] = &[
     ),
     post_query(
         "/api/clientManager/zone/queryClientOff",
-        Endpoint::ClientsOffByZone,
+        read!(|node, call| Ok(session_nodes::disabled_by_node(&**node, call).await)),
     ),
     change(
         Method::POST,
@@ -99,76 +104,76 @@ pub(super) static SESSION: &[Route] = &[
     get(
         "/api/clientManager/persistence/checkVersion",
         Produces::Json,
-        Session(SessionEndpoint::CheckVersion),
+        read!(|node, call| session_nodes::check_version(&**node, call).await),
     ),
     get(
         "/api/clientManager/persistence/query",
         Produces::Json,
-        Endpoint::ClientsOffQuery,
+        read!(|node, _| Ok(clients::query(&**node))),
     ),
     get(
         "/digest/data/count",
         Produces::Either,
-        Session(SessionEndpoint::Count),
+        read!(|node, call| session::count(&**node, call).await),
     ),
     get(
         "/digest/data/queryPublisher",
         Produces::Json,
-        Session(SessionEndpoint::Publishers),
+        read!(|node, call| session::publishers_of(node, call, Reach::Cluster).await),
     ),
     get(
         "/digest/data/zone/queryPublisher",
         Produces::Json,
-        Session(SessionEndpoint::ZonePublishers),
+        read!(|node, call| session::publishers_of(node, call, Reach::Zone).await),
     ),
     get(
         "/digest/data/queryDetail",
         Produces::Json,
-        Session(SessionEndpoint::ClientServices),
+        read!(|node, call| session_nodes::services_of_clients(&**node, call).await),
     ),
     get(
         "/digest/pushSwitch",
         Produces::Json,
-        Session(SessionEndpoint::PushSwitch),
+        read!(|node, _| Ok(session::push_switch(&**node))),
     ),
     get(
         "/digest/getDataInfoIdList",
         Produces::Json,
-        Session(SessionEndpoint::Ids),
+        read!(|node, _| session::data_info_ids(node).await),
     ),
     get(
         "/digest/checkSumDataInfoIdList",
         Produces::Json,
-        Session(SessionEndpoint::IdsChecksum),
+        read!(|node, _| session::data_info_ids_checksum(&**node).await),
     ),
     get(
         "/digest/{type}/getDataInfoIdListGroupByCount",
         Produces::Json,
-        Session(SessionEndpoint::IdsByCount),
+        read!(|node, call| session::data_info_ids_by_count(node, call).await),
     ),
     get(
         "/digest/{type}/data/query",
         Produces::Json,
-        Session(SessionEndpoint::RegistrationsById),
+        read!(|node, call| session::by_data_info_id(node, call).await),
     ),
     post_query(
         "/digest/{type}/connect/query",
-        Session(SessionEndpoint::RegistrationsByConnection),
+        read!(|node, call| session::by_connection(node, call).await),
     ),
     get(
         "/digest/{type}/serverList/query",
         Produces::Json,
-        Session(SessionEndpoint::ServerList),
+        read!(|node, call| nodes::server_list(&**node, call)),
     ),
     get(
         "/connections/query",
         Produces::Json,
-        Session(SessionEndpoint::Connections),
+        read!(|node, _| session::connections(node).await),
     ),
     get(
         "/connections/details",
         Produces::Json,
-        Session(SessionEndpoint::ConnectionDetails),
+        read!(|node, call| session::connection_details(node, call).await),
     ),
 ];
 
@@ -176,36 +181,36 @@ pub(super) static DATA: &[Route] = &[
     get(
         "/digest/datum/query",
         Produces::Json,
-        Data(DataEndpoint::Datum),
+        read!(|node, call| data::datum(node, call).await),
     ),
     post_query(
         "/digest/connect/query",
-        Data(DataEndpoint::StoredByConnection),
+        read!(|node, call| data::by_connection(node, call).await),
     ),
     get(
         "/digest/datum/count",
         Produces::Either,
-        Data(DataEndpoint::DatumCount),
+        read!(|node, call| data::count(&**node, call).await),
     ),
     get(
         "/digest/datum/getDataInfoIdList",
         Produces::Json,
-        Data(DataEndpoint::DatumIds),
+        read!(|node, _| data::data_info_ids(node).await),
     ),
     get(
         "/digest/{type}/serverList/query",
         Produces::Json,
-        Data(DataEndpoint::ServerList),
+        read!(|node, call| nodes::server_list_by_center(&**node, call).await),
     ),
     get(
         "/datum/api/getDatumSizes",
         Produces::Json,
-        Data(DataEndpoint::DatumSizes),
+        read!(|node, _| data::sizes(&**node).await),
     ),
     get(
         "/datum/api/summary/query",
         Produces::Json,
-        Data(DataEndpoint::DatumSummary),
+        read!(|node, _| data::summary(node).await),
     ),
 ];
 
@@ -215,12 +220,12 @@ pub(super) static META: &[Route] = &[
     get(
         "/digest/{type}/node/query",
         Produces::Json,
-        Meta(MetaEndpoint::Nodes),
+        read!(|node, call| nodes::query(&**node, call).await),
     ),
     get(
         "/manage/queryPeer",
         Produces::Json,
-        Meta(MetaEndpoint::Peers),
+        read!(|node, call| Ok(voters::peers(&**node, call).await)),
     ),
     change(Method::POST, "/manage/changePeer", AdminChange::SetPeers),
     change(Method::POST, "/manage/resetPeer", AdminChange::ResetPeers),
@@ -228,7 +233,7 @@ pub(super) static META: &[Route] = &[
     get(
         "/digest/pushSwitch",
         Produces::Json,
-        Meta(MetaEndpoint::PushSwitch),
+        read!(|node, _| Ok(switches::push_switch(&**node))),
     ),
     // "open" turns on the switch that stops pushes.
     change(
@@ -249,7 +254,7 @@ pub(super) static META: &[Route] = &[
     get(
         "/renewSwitch/get",
         Produces::Json,
-        Meta(MetaEndpoint::RenewSwitches),
+        read!(|node, _| Ok(switches::renew_switches(&**node))),
     ),
     change(
         Method::GET,
@@ -281,14 +286,14 @@ pub(super) static META: &[Route] = &[
         "/renewSwitch/data/disable",
         AdminChange::SetSwitches(&[Switch::DatumExpire], false),
     ),
-    post_query("/decisionMode", Meta(MetaEndpoint::DecisionMode)),
+    post_query("/decisionMode", read!(|_, call| meta::decision_mode(call))),
     change(Method::POST, "/blacklist/update", AdminChange::Blacklist),
     change(Method::POST, "/persistentData/put", AdminChange::Put),
     change(Method::POST, "/persistentData/remove", AdminChange::Remove),
     get(
         "/persistentData/query",
         Produces::Json,
-        Meta(MetaEndpoint::Provided),
+        read!(|node, call| meta::provided(&**node, call)),
     ),
     change(
         Method::POST,
@@ -313,17 +318,17 @@ pub(super) static META: &[Route] = &[
     get(
         "/api/clientManager/query",
         Produces::Json,
-        Endpoint::ClientsOffQuery,
+        read!(|node, _| Ok(clients::query(&**node))),
     ),
     get(
         "/datacenter/query",
         Produces::Json,
-        Meta(MetaEndpoint::DataCenter),
+        read!(|node, _| Ok(meta::data_center(&**node))),
     ),
     change(Method::POST, "/shutdown/update", AdminChange::Shutdown),
     get(
         "/shutdown/query",
         Produces::Json,
-        Meta(MetaEndpoint::ShutdownQuery),
+        read!(|node, _| Ok(meta::shutdown_query(&**node))),
     ),
 ];
