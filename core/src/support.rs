@@ -1,5 +1,6 @@
-//! General-purpose containers and the memory budget.
+//! General-purpose containers, address keys and the memory budget.
 
+pub mod address_key;
 pub mod budget;
 pub mod sets;
 pub mod tables;

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
 use crate::limits;
+use crate::support::address_key::AddressKey;
 
 /// Waiting requests, in order for each address.
 #[derive(Debug)]
 pub struct FairQueue<T> {
-    by_address: BTreeMap<IpAddr, VecDeque<T>>,
+    by_address: BTreeMap<AddressKey, VecDeque<T>>,
     /// The addresses with waiting requests, in the order of their next turn.
-    turns: VecDeque<IpAddr>,
+    turns: VecDeque<AddressKey>,
     len: usize,
 }
 
@@ -31,6 +32,7 @@ impl<T> FairQueue<T> {
         if self.len >= limits::QUEUED_REQUESTS_MAX {
             return Err(request);
         }
+        let address = AddressKey::exact(address);
         let waiting = self.by_address.entry(address).or_default();
         if waiting.len() >= limits::QUEUED_REQUESTS_PER_ADDRESS_MAX {
             return Err(request);

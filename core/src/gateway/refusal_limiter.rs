@@ -7,6 +7,7 @@ use std::net::IpAddr;
 
 use crate::limits;
 use crate::machine::Instant;
+use crate::support::address_key::AddressKey;
 
 /// The refusals that a node logged recently.
 #[derive(Debug, Default)]
@@ -18,7 +19,7 @@ pub struct RefusalLimiter {
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct LineKey {
-    address: IpAddr,
+    address: AddressKey,
     /// A hash, so that a lookup does not allocate. A collision only merges the lines of two
     /// applications.
     app: u64,
@@ -41,7 +42,7 @@ impl RefusalLimiter {
         reason: &'static str,
     ) -> Option<u64> {
         let hash = |app: &str| BuildHasherDefault::<DefaultHasher>::new().hash_one(app);
-        let (address, app) = (address.to_canonical(), hash(app));
+        let (address, app) = (AddressKey::exact(address), hash(app));
         let has_own_lines = self.has_room_for(address, app);
         let key = LineKey {
             address,
@@ -75,7 +76,7 @@ impl RefusalLimiter {
     }
 
     /// Whether `app` already has its own lines at `address`, or may get them.
-    fn has_room_for(&self, address: IpAddr, app: u64) -> bool {
+    fn has_room_for(&self, address: AddressKey, app: u64) -> bool {
         let first = LineKey {
             address,
             app: 0,

@@ -6,6 +6,9 @@
 //! - Repeating a wrong secret does not count as another guess.
 //! - A key that has authenticated from an address is not delayed there. Its secret has 256 bits.
 //!   The admin token is chosen by a person, so it has no such exemption.
+//!
+//! An IPv6 host can change its address for each guess, so wrong admin tokens also count toward a
+//! higher limit of their /64 network. One address alone cannot reach that limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -16,6 +19,7 @@ use sha2::{Digest, Sha256};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::RegistrationOwner;
+use crate::support::address_key::AddressKey;
 
 /// The secret that a credential claims to know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,7 +63,7 @@ pub enum Verdict {
     Wait(Duration),
 }
 
-type ThrottleKey = (IpAddr, GuessTarget);
+type ThrottleKey = (AddressKey, GuessTarget);
 
 /// The failed attempts of each address, and the keys that have authenticated from it.
 #[derive(Debug, Default)]
@@ -80,8 +84,13 @@ struct Failures {
 
 impl Failures {
     /// One second after the first attempt over the limit, doubling with each further one.
-    fn delay(&self) -> Duration {
-        let excess = self.count.checked_sub(limits::AUTH_FREE_ATTEMPTS + 1);
+    fn delay(&self, address: AddressKey) -> Duration {
+        let free = if address.is_network() {
+            limits::AUTH_FREE_ATTEMPTS_PER_NETWORK
+        } else {
+            limits::AUTH_FREE_ATTEMPTS
+        };
+        let excess = self.count.checked_sub(free + 1);
         let seconds = excess.map_or(0, |excess| 1 << excess.min(16));
         Duration::from_secs(seconds).min(limits::AUTH_WAIT_MAX)
     }
@@ -94,21 +103,43 @@ impl Failures {
 impl Throttle {
     /// Records an attempt from `address`, and decides how to answer it.
     pub fn judge(&mut self, now: Instant, address: IpAddr, attempt: &Attempt) -> Verdict {
-        let key = (address.to_canonical(), attempt.target);
-        let failures = self.failures.get(&key).filter(|it| !it.is_expired(now));
-        let wait = failures.map_or(Duration::ZERO, |it| (it.last_at + it.delay()).since(now));
+        let key = (AddressKey::exact(address), attempt.target);
+        let group = AddressKey::grouped(address);
+        let has_network_limit = group.is_network() && attempt.target == GuessTarget::AdminToken;
+        let network = has_network_limit.then_some((group, attempt.target));
+        let network_wait = network.map_or(Duration::ZERO, |it| self.wait(now, it));
+        let wait = self.wait(now, key).max(network_wait);
         let is_established = || self.established.iter().any(|it| it.contains(&key));
         match attempt.wrong {
             None if wait.is_zero() || is_established() => {
                 self.establish(key);
                 Verdict::Right
             }
-            Some(hash) if failures.is_some_and(|it| it.hashes.contains(&hash)) => {
-                Verdict::Wrong(Duration::ZERO)
+            Some(hash) if self.is_repeated(now, key, hash) => Verdict::Wrong(Duration::ZERO),
+            Some(hash) if wait.is_zero() => {
+                let delay = self.record_failure(now, key, hash);
+                let network =
+                    network.filter(|&it| delay.is_zero() && !self.is_repeated(now, it, hash));
+                Verdict::Wrong(network.map_or(delay, |it| self.record_failure(now, it, hash)))
             }
-            Some(hash) if wait.is_zero() => Verdict::Wrong(self.record_failure(now, key, hash)),
             _ => Verdict::Wait(wait),
         }
+    }
+
+    fn recent_failures(&self, now: Instant, key: ThrottleKey) -> Option<&Failures> {
+        self.failures.get(&key).filter(|it| !it.is_expired(now))
+    }
+
+    fn wait(&self, now: Instant, key: ThrottleKey) -> Duration {
+        let failures = self.recent_failures(now, key);
+        failures.map_or(Duration::ZERO, |it| {
+            (it.last_at + it.delay(key.0)).since(now)
+        })
+    }
+
+    fn is_repeated(&self, now: Instant, key: ThrottleKey, hash: [u8; 16]) -> bool {
+        let failures = self.recent_failures(now, key);
+        failures.is_some_and(|it| it.hashes.contains(&hash))
     }
 
     fn establish(&mut self, key: ThrottleKey) {
@@ -142,7 +173,7 @@ impl Throttle {
         failures.hashes.push(hash);
         failures.count = failures.count.saturating_add(1);
         failures.last_at = now;
-        failures.delay()
+        failures.delay(key.0)
     }
 }
 
@@ -252,5 +283,38 @@ mod tests {
         assert!(established <= 2 * limits::AUTH_ESTABLISHED_MAX);
         let verdict = throttle.judge(NOW, REMOTE, &right(AdminToken));
         assert!(matches!(verdict, Verdict::Wait(_)));
+    }
+
+    fn ipv6(network: u16, host: u16) -> IpAddr {
+        [0x2001, 0xdb8, 0, network, 0, 0, 0, host].into()
+    }
+
+    #[test]
+    fn wrong_secrets_from_many_addresses_of_a_network_delay_only_its_admin_token() {
+        for (target, is_delayed) in [(AdminToken, true), (key("orders"), false)] {
+            let mut throttle = Throttle::default();
+            for host in 0..200 {
+                throttle.judge(NOW, ipv6(1, host), &wrong(target, host.into()));
+            }
+
+            let [same, other] = [1, 2].map(|it| throttle.judge(NOW, ipv6(it, 999), &right(target)));
+
+            assert_eq!(same != Verdict::Right, is_delayed);
+            assert_eq!(other, Verdict::Right);
+        }
+    }
+
+    #[test]
+    fn one_address_or_one_outdated_token_does_not_delay_a_network() {
+        let (mut throttle, mut now) = (Throttle::default(), NOW);
+
+        for number in 1..200 {
+            now = now + limits::AUTH_WAIT_MAX;
+            throttle.judge(now, ipv6(1, 0), &wrong(AdminToken, number.into()));
+            throttle.judge(now, ipv6(1, number), &wrong(AdminToken, 0));
+
+            let verdict = throttle.judge(now, ipv6(1, 999), &right(AdminToken));
+            assert_eq!(verdict, Verdict::Right);
+        }
     }
 }

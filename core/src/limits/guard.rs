@@ -5,6 +5,9 @@ use std::time::Duration;
 /// Number of different wrong secrets from one address that cause no delay, to allow for typing
 /// errors.
 pub const AUTH_FREE_ATTEMPTS: u32 = 5;
+/// Number of different wrong admin tokens from one IPv6 /64 network that cause no delay for the
+/// network. Only the free attempts of each address count.
+pub const AUTH_FREE_ATTEMPTS_PER_NETWORK: u32 = 20 * AUTH_FREE_ATTEMPTS;
 /// The longest delay after a wrong secret. It starts at 1 s and doubles with each further one.
 pub const AUTH_WAIT_MAX: Duration = Duration::from_secs(60);
 /// The wrong secrets of an address are forgotten this long after the last one.

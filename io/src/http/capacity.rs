@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::net::{IpAddr, Ipv6Addr};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rollcall_core::limits;
+use rollcall_core::support::address_key::AddressKey;
 
 /// The limits of one HTTP port.
 #[derive(Clone, Debug)]
@@ -99,20 +99,6 @@ struct AddressCounts {
     requests: Arc<AtomicUsize>,
 }
 
-/// The key for per-address limits. IPv6 addresses are grouped by /64, which one client usually
-/// controls.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct AddressKey(IpAddr);
-
-impl AddressKey {
-    pub(super) fn of(peer: IpAddr) -> Self {
-        Self(match peer.to_canonical() {
-            IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << 64)).into(),
-            ip => ip,
-        })
-    }
-}
-
 /// The limit that leaves no room for a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FullLimit {
@@ -201,7 +187,7 @@ mod tests {
             ..HttpLimits::default()
         });
         let second = first.clone();
-        let address = |text: &str| AddressKey::of(text.parse().expect("an address"));
+        let address = |text: &str| AddressKey::grouped(text.parse().expect("an address"));
 
         let here = first.enter(address("2001:db8::1")).expect("room");
         let there = second.enter(address("2001:db8::2")).expect("room");

@@ -15,10 +15,11 @@ use std::rc::Rc;
 use std::task::Waker;
 use std::time::Instant;
 
+use rollcall_core::support::address_key::AddressKey;
 use slab::Slab;
 
 use super::buffers::{BufferTotals, ConnectionBuffers};
-use super::capacity::{AddressKey, FullLimit};
+use super::capacity::FullLimit;
 use super::refusal::Cutoff;
 use super::transport::{HttpPhase, HttpProgress};
 use super::{HttpCapacity, HttpLimits, HttpRefusal};
@@ -117,7 +118,7 @@ impl HttpPermits {
 
     /// A permit for a connection from `peer`, possibly by evicting another of this server.
     pub(super) fn acquire(self: &Rc<Self>, peer: IpAddr) -> Result<HttpPermit, HttpRefusal> {
-        let address = AddressKey::of(peer);
+        let address = AddressKey::grouped(peer);
         let requests = loop {
             let full = match self.capacity.enter(address) {
                 Ok(requests) => break requests,

@@ -1,4 +1,6 @@
 //! Connection limits for the process, per address and per application. All cores share the counts.
+//!
+//! Each IPv6 address counts by itself, because all clients of a site may be in one /64 network.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -8,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rollcall_core::limits;
+use rollcall_core::support::address_key::AddressKey;
 
 /// The connection limits. 0 means unlimited.
 #[derive(Clone, Debug, Default)]
@@ -36,11 +39,11 @@ pub struct Admission {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LimitKey {
     /// Those from an address.
-    Address(IpAddr),
+    Address(AddressKey),
     /// Those of an application.
     App(Box<str>),
     /// The virtual connections of the connectionless clients at an address.
-    Connectionless(IpAddr),
+    Connectionless(AddressKey),
 }
 
 impl fmt::Display for LimitKey {
@@ -93,7 +96,7 @@ impl Admission {
         let result = if limit > 0 && before >= limit {
             Err(AdmissionError::Connections { limit })
         } else {
-            self.count(&LimitKey::Address(address))
+            self.count(&LimitKey::Address(AddressKey::exact(address)))
         };
         if result.is_err() {
             self.connections.fetch_sub(1, Ordering::Relaxed);
@@ -103,7 +106,7 @@ impl Admission {
 
     pub(crate) fn leave(&self, address: IpAddr) {
         self.connections.fetch_sub(1, Ordering::Relaxed);
-        self.forget(&LimitKey::Address(address));
+        self.forget(&LimitKey::Address(AddressKey::exact(address)));
     }
 
     /// Counts a connection toward an application's limit, or refuses it.
@@ -116,7 +119,7 @@ impl Admission {
         self: &Arc<Self>,
         address: IpAddr,
     ) -> Result<AppPermit, AdmissionError> {
-        self.acquire(LimitKey::Connectionless(address))
+        self.acquire(LimitKey::Connectionless(AddressKey::exact(address)))
     }
 
     fn acquire(self: &Arc<Self>, key: LimitKey) -> Result<AppPermit, AdmissionError> {
@@ -161,11 +164,9 @@ impl Admission {
         } = &self.limits;
         let own = |name: &str| overrides.get(name).copied();
         let limit = match key {
-            LimitKey::Address(address) if address.to_canonical().is_loopback() => 0,
+            LimitKey::Address(address) if address.is_loopback() => 0,
             LimitKey::Address(_) if overrides.is_empty() => *per_address,
-            LimitKey::Address(address) => {
-                own(&address.to_canonical().to_string()).unwrap_or(*per_address)
-            }
+            LimitKey::Address(address) => own(&address.to_string()).unwrap_or(*per_address),
             LimitKey::App(app) if app.is_empty() => 0,
             LimitKey::App(app) => own(app).unwrap_or(*per_app),
             LimitKey::Connectionless(_) => limits::NACOS_CONNECTIONLESS_PER_ADDRESS_MAX,
@@ -232,7 +233,7 @@ mod tests {
         assert_eq!(
             again,
             Err(AdmissionError::PerKey {
-                key: LimitKey::Address(address(1)),
+                key: LimitKey::Address(AddressKey::exact(address(1))),
                 limit: 1
             })
         );
@@ -294,5 +295,22 @@ mod tests {
         assert!([take(""), take("")].iter().all(Option::is_some));
         drop(taken);
         assert!(take("pay").is_some());
+    }
+
+    #[test]
+    fn a_configured_limit_counts_each_ipv6_address_and_both_forms_of_an_ipv4_address() {
+        let admission = Admission::new(ConnectionLimits {
+            per_address: 1,
+            overrides: [("2001:db8::3".into(), 2)].into(),
+            ..ConnectionLimits::default()
+        });
+        let enter = |text: &str| admission.enter(text.parse().expect("an address")).is_ok();
+
+        assert_eq!(
+            ["2001:db8::1", "2001:db8::2", "2001:db8::1"].map(enter),
+            [true, true, false]
+        );
+        assert_eq!(["2001:db8::3"; 3].map(enter), [true, true, false]);
+        assert_eq!(["10.0.0.1", "::ffff:10.0.0.1"].map(enter), [true, false]);
     }
 }

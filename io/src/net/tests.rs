@@ -13,6 +13,7 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
+use rollcall_core::support::address_key::AddressKey;
 
 use super::outgoing::InFlightSend;
 use super::transport::{Chunk, SocketEvent, SocketKey, SocketTransport, TransportErrors};
@@ -245,7 +246,7 @@ fn a_refusal_is_counted_by_the_limit_that_it_names() {
     table.connects();
     let socket = OwnedFd::from(table.clients.pop().expect("it has connected"));
     let peer = SocketAddr::from(([10, 0, 0, 1], 5000));
-    let key = LimitKey::Address(peer.ip());
+    let key = LimitKey::Address(AddressKey::exact(peer.ip()));
 
     table.net.refuse(
         &socket,

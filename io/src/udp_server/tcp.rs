@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
-use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener};
+use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
+use rollcall_core::support::address_key::AddressKey;
 use socket2::SockRef;
 
 use crate::executor::rt;
@@ -109,14 +110,15 @@ impl FallbackState {
         if open.len() < limits::DNS_STREAMS_MAX {
             return None;
         }
-        let mut counts = BTreeMap::<IpAddr, usize>::new();
+        let address = |it: &Connection| AddressKey::exact(it.endpoints.peer.ip());
+        let mut counts = BTreeMap::<AddressKey, usize>::new();
         for connection in open.iter() {
-            *counts.entry(connection.endpoints.peer.ip()).or_default() += 1;
+            *counts.entry(address(connection)).or_default() += 1;
         }
         let now = Instant::now();
         let (index, _) = open.iter().enumerate().max_by_key(|(_, it)| {
             let idle = now.saturating_duration_since(it.active_at.get());
-            (counts.get(&it.endpoints.peer.ip()), idle)
+            (counts.get(&address(it)), idle)
         })?;
         let evicted = open.swap_remove(index);
         evicted.close();

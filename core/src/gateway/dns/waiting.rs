@@ -8,9 +8,9 @@ use std::net::{IpAddr, SocketAddr};
 use super::resolver::Awaited;
 use crate::limits;
 use crate::machine::Instant;
-use crate::protocol::dns::rate_limit::host_key;
 use crate::protocol::dns::response::ResponseRoom;
 use crate::protocol::dns::search::NameSearch;
+use crate::support::address_key::AddressKey;
 
 /// The origin of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ struct Backlog {
 pub(super) struct WaitingQueries<R> {
     by_cause: BTreeMap<Awaited, Vec<(Backlog, WaitingQuery<R>)>>,
     by_socket: BTreeMap<SocketAddr, usize>,
-    by_host: BTreeMap<u128, usize>,
+    by_host: BTreeMap<AddressKey, usize>,
     len: usize,
 }
 
@@ -86,7 +86,7 @@ impl<R> WaitingQueries<R> {
             of_socket: self.by_socket.get(&peer).map_or(0, |count| *count),
             of_host: self
                 .by_host
-                .get(&host_key(peer.ip()))
+                .get(&AddressKey::grouped(peer.ip()))
                 .map_or(0, |count| *count),
         }
     }
@@ -96,7 +96,10 @@ impl<R> WaitingQueries<R> {
         let peer = query.arrival.client.peer;
         let backlog = self.backlog_of(peer);
         *self.by_socket.entry(peer).or_default() += 1;
-        *self.by_host.entry(host_key(peer.ip())).or_default() += 1;
+        *self
+            .by_host
+            .entry(AddressKey::grouped(peer.ip()))
+            .or_default() += 1;
         self.len += 1;
         self.by_cause
             .entry(cause)
@@ -128,7 +131,7 @@ impl<R> WaitingQueries<R> {
         for (_, query) in &taken {
             let peer = query.arrival.client.peer;
             count_down(self.by_socket.entry(peer));
-            count_down(self.by_host.entry(host_key(peer.ip())));
+            count_down(self.by_host.entry(AddressKey::grouped(peer.ip())));
         }
         taken.into_iter().map(|(_, query)| query).collect()
     }

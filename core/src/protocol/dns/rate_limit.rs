@@ -7,6 +7,7 @@ use ahash::RandomState;
 
 use crate::limits;
 use crate::machine::Instant;
+use crate::support::address_key::AddressKey;
 use crate::support::tables::Seed;
 
 /// Counts the events of the current period.
@@ -54,16 +55,8 @@ impl DnsRateLimiter {
         if self.per_second == 0 {
             return true;
         }
-        let index = self.hasher.hash_one(host_key(from)) % self.buckets.len() as u64;
+        let index = self.hasher.hash_one(AddressKey::grouped(from)) % self.buckets.len() as u64;
         self.buckets[index as usize].allow(now, self.per_second, Duration::from_secs(1))
-    }
-}
-
-/// Identifies the host that has an address. An IPv6 host can use any address of its /64 network.
-pub(crate) fn host_key(address: IpAddr) -> u128 {
-    match address {
-        IpAddr::V4(address) => u128::from(u32::from(address)),
-        IpAddr::V6(address) => u128::from(address) >> 64 | 1 << 127,
     }
 }
 
