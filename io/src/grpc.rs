@@ -6,6 +6,7 @@
 
 mod client;
 mod closing;
+mod memory;
 mod send_queue;
 #[cfg(test)]
 mod tests;
@@ -22,10 +23,11 @@ use rollcall_core::gateway::Refusal;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::protocol::bolt::Measured;
-use rollcall_core::protocol::grpc::{self, GrpcConnection, GrpcMemory, HeldBytes, Http2Error};
+use rollcall_core::protocol::grpc::{self, GrpcConnection, GrpcMemory, Http2Error};
 use rollcall_core::protocol::nacos::GrpcMessage;
 use rollcall_core::stats::Stats;
 
+use crate::buffer_budget::{BufferAccount, BufferKind};
 use crate::executor::WakeHandle;
 use crate::http::Http2Connection;
 use crate::net::{
@@ -89,9 +91,11 @@ impl Framing for Http2Framing {
 pub struct GrpcServer<S: GrpcService> {
     net: Net<Http2Framing>,
     clients: GrpcClients<S>,
-    /// The core's limits. They cover the connection table's buffers and the messages together.
+    /// The server's own limits. They cover the connection table's buffers and the messages together.
     partial_bytes_max: usize,
     unsent_bytes_max: usize,
+    /// Charges the messages to the budget of the core.
+    account: BufferAccount,
 }
 
 struct GrpcClients<S: GrpcService> {
@@ -117,6 +121,7 @@ impl<S: GrpcService> GrpcServer<S> {
         Ok(Self {
             partial_bytes_max: settings.partial_bytes_max,
             unsent_bytes_max: settings.unsent_bytes_per_core_max,
+            account: BufferAccount::open(),
             net: Net::new(core, kind, listeners, wake_handle, admission, settings)?,
             clients: GrpcClients {
                 service,
@@ -138,7 +143,7 @@ impl<S: GrpcService> GrpcServer<S> {
     pub fn poll(&mut self, now: Now) -> bool {
         self.clients.now = now.monotonic;
         let has_worked = self.net.poll(now, &mut self.clients);
-        self.limit_incomplete();
+        self.limit(BufferKind::Partial);
         has_worked
     }
 
@@ -148,7 +153,11 @@ impl<S: GrpcService> GrpcServer<S> {
         for id in self.clients.flush_list.take() {
             self.with_client(id, |client, out| client.flush(now, out));
         }
-        self.limit_unsent();
+        self.limit(BufferKind::Unsent);
+        if self.charge() {
+            self.review(BufferKind::Unsent);
+            self.review(BufferKind::Partial);
+        }
         self.net.flush();
     }
 
@@ -180,49 +189,6 @@ impl<S: GrpcService> GrpcServer<S> {
             let mut notice = Vec::new();
             let ended_by = client.go_away(closing, &mut notice);
             self.net.close_with_notice(id, ended_by, &notice);
-        }
-    }
-
-    /// Refuses incomplete requests until the received bytes fit the core's limit.
-    fn limit_incomplete(&mut self) {
-        let now = self.clients.now;
-        self.evict(
-            self.partial_bytes_max,
-            |server| server.net.partial_bytes() + server.clients.memory.received_bytes(),
-            GrpcConnection::incomplete,
-            |client, out| client.handle(out, |http2, out| http2.refuse_incomplete(now, out)),
-        );
-    }
-
-    /// Closes the slowest readers until the unsent bytes fit the core's limit.
-    fn limit_unsent(&mut self) {
-        self.evict(
-            self.unsent_bytes_max,
-            |server| server.net.unsent_bytes() + server.clients.memory.unsent_bytes(),
-            GrpcConnection::unsent,
-            |_, _| Err(Closing::Error(Http2Error::Unread)),
-        );
-    }
-
-    /// If `used` exceeds `limit`, applies `free` to one holder after another. It goes an eighth
-    /// below the limit, because finding the holders takes a pass over all connections.
-    fn evict(
-        &mut self,
-        limit: usize,
-        used: impl Fn(&Self) -> usize,
-        held: impl Fn(&GrpcConnection) -> Option<HeldBytes>,
-        free: impl Fn(&mut GrpcClient<S>, &mut Outgoing) -> Result<(), Closing>,
-    ) {
-        if used(self) <= limit {
-            return;
-        }
-        let clients = self.clients.open.iter().flatten();
-        let holders = clients.filter_map(|client| Some((held(&client.http2)?, client.id)));
-        for id in grpc::eviction_order(holders.collect()) {
-            if used(self) <= limit - limit / 8 {
-                return;
-            }
-            self.with_client(id, &free);
         }
     }
 

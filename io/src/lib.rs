@@ -22,6 +22,7 @@
 //! reachable at its old path.
 
 pub mod allocator;
+pub mod buffer_budget;
 mod cgroup;
 pub mod clock;
 pub mod datagrams;

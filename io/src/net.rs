@@ -6,6 +6,7 @@
 
 mod accepting;
 mod admission;
+mod budget;
 mod closing;
 mod connection;
 mod outgoing;
@@ -41,6 +42,7 @@ pub use service::{CloseReason, Flow, FrameLen, FrameService, Framing, SocketEnde
 pub use settings::NetOptions;
 pub use transport::TransportErrors;
 
+use crate::buffer_budget::BufferAccount;
 use crate::wake_handle::WakeHandle;
 use accepting::AcceptControl;
 use connection::{ConnectionPhase, NetConnection};
@@ -89,6 +91,7 @@ pub struct Net<F: Framing> {
     ended: VecDeque<(SocketKey, SocketEndedBy)>,
     deferred_closes: DeferredCloses,
     partial_bytes: usize,
+    account: BufferAccount,
     tls: CoreTlsState,
     traffic: Traffic,
     framing: PhantomData<F>,
@@ -184,6 +187,7 @@ impl<F: Framing> Net<F> {
             ended: VecDeque::new(),
             deferred_closes: DeferredCloses::default(),
             partial_bytes: 0,
+            account: BufferAccount::open(),
             tls: CoreTlsState::default(),
             traffic: Traffic::default(),
             framing: PhantomData,

@@ -157,6 +157,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     drop(plan.setup); // It holds the settings of the previous run, which may be large.
     let served = executor::run_control(&control, |wakeup| {
         drop(runtime);
+        plan.memory.admin_buffers.install(None);
         serve(served, wakeup)
     })
     .map_err(StartError::unavailable)?;
@@ -326,6 +327,7 @@ struct CorePlan {
     local: Option<Arc<LinkEndpoint>>,
     seed: Seed,
     transport: TransportKind,
+    memory: MemoryShares,
     settings: NetOptions,
     admission: Arc<Admission>,
     nacos: ApiOptions,
@@ -357,10 +359,11 @@ impl CorePlan {
             history: None,
             seed: Seed(random()),
             transport,
+            memory,
             settings: NetOptions {
                 idle_close: config.session.idle_close,
-                unsent_bytes_per_core_max: memory.unsent,
-                partial_bytes_max: memory.partial,
+                unsent_bytes_per_core_max: memory.buffers.unsent.peak_bytes,
+                partial_bytes_max: memory.buffers.partial.peak_bytes,
                 tls: ports.tls.bolt(),
                 ..NetOptions::default()
             },

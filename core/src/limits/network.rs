@@ -36,6 +36,16 @@ pub const SEND_QUEUE_CLOSE_BYTES: usize = SEND_QUEUE_BYTES_MAX + 2 * FRAME_BYTES
 /// once. Above it, the connections that have gone longest without reading are closed, the largest
 /// of a few candidates first.
 pub const SEND_QUEUE_BYTES_PER_CORE_MAX: usize = 512 << 20;
+/// A server that holds less unsent output or partial input than this does not charge it to its
+/// core's buffer budget. An ordinary turn then needs only one comparison.
+pub const BUFFER_CHARGE_BYTES_MIN: usize = 32 << 10;
+/// How often the servers of a core look for connections to close while they exceed its buffer budget.
+pub const BUFFER_REVIEW_INTERVAL: Duration = Duration::from_millis(5);
+/// The server that holds the most of an exceeded buffer budget closes connections, unless another
+/// server has one that has been stalled this much longer.
+pub const BUFFER_STALL_MARGIN: Duration = Duration::from_secs(1);
+/// How long a connection may be stalled while a large message takes its core beyond its share.
+pub const BUFFER_STALL_MAX: Duration = Duration::from_secs(5);
 /// When memory is short, this many of the slowest connections are compared and the largest is
 /// closed.
 pub const EVICTION_CANDIDATES: usize = 16;

@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::time::Duration;
 
+use crate::buffer_budget::tests::OtherServer;
 use crate::executor;
 use crate::net::ConnectionLimits;
 
@@ -169,5 +170,29 @@ fn a_list_that_many_clients_wait_for_counts_once() {
         assert_eq!(*core.service.requests.borrow(), 10);
         assert_eq!(*core.service.refused.borrow(), []);
         assert_eq!(core.server.clients.memory.unsent_bytes(), LIMIT * 3 / 4);
+    });
+}
+
+#[test]
+fn a_stalled_client_makes_room_for_the_healthy_clients_of_another_protocol() {
+    Core::run(|mut core| {
+        let reader = core.call(50, 50);
+        let sender = core.call(40_001, 40_000);
+        let other = OtherServer::holding(180_000);
+        core.turn();
+        let monotonic = NOW.monotonic + Duration::from_secs(2);
+
+        for (kind, client) in [
+            (BufferKind::Unsent, &reader),
+            (BufferKind::Partial, &sender),
+        ] {
+            assert!(!other.review(kind, monotonic, Duration::ZERO));
+            core.server.poll(Now { monotonic, ..NOW });
+            core.server.flush();
+
+            let peer = client.local_addr().expect("an address");
+            assert_eq!(core.service.refused.take(), [peer]);
+            assert!(!other.review(kind, monotonic, Duration::ZERO));
+        }
     });
 }

@@ -26,6 +26,11 @@ impl BufferTotals {
         self.unfinished_bytes.get()
     }
 
+    /// The memory of unfinished requests and of the long bodies that handlers hold.
+    pub(super) fn request_bytes(&self) -> usize {
+        self.unfinished_bytes.get() + self.kept_bytes.get()
+    }
+
     /// The memory of unread responses. One that several connections share counts once.
     pub(super) fn unread_bytes(&self) -> usize {
         self.unread_bytes.get()

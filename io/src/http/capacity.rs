@@ -9,7 +9,8 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_core::support::address_key::AddressKey;
 
-/// The limits of one HTTP port.
+/// The limits of one HTTP port. The [budget](crate::buffer_budget) of an executor may leave it less
+/// memory.
 #[derive(Clone, Debug)]
 pub struct HttpLimits {
     /// Concurrent connections. One more evicts the longest-waiting one, or gets 503 if all are

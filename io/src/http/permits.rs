@@ -13,8 +13,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::task::Waker;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use rollcall_core::limits;
 use rollcall_core::support::address_key::AddressKey;
 use slab::Slab;
 
@@ -23,6 +24,8 @@ use super::capacity::FullLimit;
 use super::refusal::Cutoff;
 use super::transport::{HttpPhase, HttpProgress};
 use super::{HttpCapacity, HttpLimits, HttpRefusal};
+use crate::buffer_budget::{BufferAccount, BufferKind, BufferReviewer, BufferUse};
+use crate::clock::Clock;
 
 /// The connections of one server.
 pub(super) struct HttpPermits {
@@ -30,6 +33,7 @@ pub(super) struct HttpPermits {
     stop: Cell<StopMode>,
     open: RefCell<Slab<PermitEntry>>,
     buffers: Rc<BufferTotals>,
+    account: BufferAccount,
 }
 
 /// How a server is being stopped.
@@ -71,6 +75,22 @@ impl PermitEntry {
         }
     }
 
+    fn held_bytes(&self, kind: BufferKind) -> usize {
+        match kind {
+            BufferKind::Unsent => self.progress.buffers.response_share(),
+            BufferKind::Partial => self.progress.buffers.unfinished_bytes(),
+        }
+    }
+
+    /// How long its write has been blocked, or its head or body has been incomplete.
+    fn stall(&self, kind: BufferKind, now: Instant) -> Duration {
+        let since = match kind {
+            BufferKind::Unsent => self.progress.stalled_since().unwrap_or(now),
+            BufferKind::Partial => self.progress.since(),
+        };
+        now.saturating_duration_since(since)
+    }
+
     fn cut_off(&mut self, cutoff: Cutoff) {
         self.progress.cut_off(cutoff);
         self.wake();
@@ -85,12 +105,16 @@ impl PermitEntry {
 
 impl HttpPermits {
     pub(super) fn new(capacity: HttpCapacity) -> Rc<Self> {
-        Rc::new(Self {
+        let permits = Rc::new(Self {
             capacity,
             stop: Cell::new(StopMode::Running),
             open: RefCell::default(),
             buffers: Rc::default(),
-        })
+            account: BufferAccount::open(),
+        });
+        let reviewer = Rc::downgrade(&permits);
+        permits.account.add_reviewer(reviewer);
+        permits
     }
 
     pub(super) fn limits(&self) -> &HttpLimits {
@@ -171,28 +195,58 @@ impl HttpPermits {
         let target = |limit: usize| limit - limit / 8;
         if requests_exceed(limits.partial_bytes) {
             let is_over = || requests_exceed(target(limits.partial_bytes));
-            let held = ConnectionBuffers::unfinished_bytes;
-            self.shed(Cutoff::RequestMemory, held, is_over);
+            self.shed(BufferKind::Partial, Duration::ZERO, is_over);
         }
         if responses_exceed(limits.unsent_bytes) {
             let is_over = || responses_exceed(target(limits.unsent_bytes));
-            let held = ConnectionBuffers::response_share;
-            self.shed(Cutoff::ResponseMemory, held, is_over);
+            self.shed(BufferKind::Unsent, Duration::ZERO, is_over);
         }
+        self.charge();
     }
 
-    fn shed(
-        &self,
-        cutoff: Cutoff,
-        held: fn(&ConnectionBuffers) -> usize,
-        is_over: impl Fn() -> bool,
-    ) {
+    /// Frees what the budget of the executor requires.
+    fn review_buffers(&self, kind: BufferKind, used: fn(&BufferTotals) -> usize) {
+        if !self.account.is_review_due(kind) {
+            return;
+        }
+        let stall = self.longest_stall(kind);
+        let Some(eviction) = self.account.review(kind, Clock::monotonic(), stall) else {
+            return;
+        };
+        let is_over = || used(&self.buffers) > eviction.keep_bytes;
+        // A single response may be larger than the whole budget, as long as its readers make progress.
+        let is_exempt = || {
+            kind == BufferKind::Unsent
+                && self.buffers.unread_count() == 1
+                && used(&self.buffers) > self.account.peak_bytes(kind)
+        };
+        self.shed(kind, eviction.stall_min, || is_over() && !is_exempt());
+        if is_exempt() {
+            self.shed(kind, limits::BUFFER_STALL_MAX, is_over);
+        }
+        self.charge();
+    }
+
+    fn longest_stall(&self, kind: BufferKind) -> Duration {
+        let (open, now) = (self.open.borrow(), Instant::now());
+        let holders = open.iter().filter(|(_, it)| it.held_bytes(kind) > 0);
+        let stalls = holders.map(|(_, it)| it.stall(kind, now));
+        stalls.max().unwrap_or_default()
+    }
+
+    /// Cuts off connections that have been stalled for `stall_min`, for as long as `is_over` holds.
+    fn shed(&self, kind: BufferKind, stall_min: Duration, is_over: impl Fn() -> bool) {
+        let cutoff = match kind {
+            BufferKind::Unsent => Cutoff::ResponseMemory,
+            BufferKind::Partial => Cutoff::RequestMemory,
+        };
+        let now = Instant::now();
         let mut open = self.open.borrow_mut();
         let mut by_address = BTreeMap::<AddressKey, usize>::new();
         let mut holders = Vec::new();
         for (_, open) in open.iter_mut() {
-            let bytes = held(&open.progress.buffers);
-            if bytes > 0 {
+            let bytes = open.held_bytes(kind);
+            if bytes > 0 && open.stall(kind, now) >= stall_min {
                 *by_address.entry(open.address).or_default() += bytes;
                 holders.push(open);
             }
@@ -201,6 +255,20 @@ impl HttpPermits {
         for holder in holders.into_iter().take_while(|_| is_over()) {
             holder.cut_off(cutoff);
         }
+    }
+}
+
+impl BufferReviewer for HttpPermits {
+    fn charge(&self) {
+        self.account.charge(BufferUse {
+            unsent: self.buffers.unread_bytes(),
+            partial: self.buffers.request_bytes(),
+        });
+    }
+
+    fn review(&self) {
+        self.review_buffers(BufferKind::Unsent, BufferTotals::unread_bytes);
+        self.review_buffers(BufferKind::Partial, BufferTotals::request_bytes);
     }
 }
 
@@ -250,6 +318,8 @@ impl Drop for HttpPermit {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::buffer_budget::tests::{OtherServer, on_executor};
+    use crate::executor::rt;
 
     fn permits() -> Rc<HttpPermits> {
         HttpPermits::new(HttpCapacity::from(HttpLimits {
@@ -299,5 +369,33 @@ mod tests {
         permits.enforce_memory_limits();
 
         assert_eq!(cut_off(&connections), [false, false, true]);
+    }
+
+    #[test]
+    fn the_servers_of_an_executor_share_its_budget_without_further_traffic() {
+        let fills: [fn(&ConnectionBuffers, usize); 2] =
+            [ConnectionBuffers::add_unfinished, |buffers, bytes| {
+                buffers.hold_response(vec![0; bytes].into())
+            }];
+        on_executor(async move || {
+            let _budget = OtherServer::holding(0);
+            for fill in fills {
+                let connections = [150_000, 100_000].map(|bytes| {
+                    let server = HttpPermits::new(HttpLimits::default().into());
+                    let [connection] = connect(&server, [1]);
+                    fill(&connection.progress.buffers, bytes);
+                    server.enforce_memory_limits();
+                    connection
+                });
+
+                for _ in 0..1_000 {
+                    if cut_off(&connections) == [false; 2] {
+                        rt::sleep(limits::BUFFER_REVIEW_INTERVAL).await;
+                    }
+                }
+
+                assert_eq!(cut_off(&connections), [true, false]);
+            }
+        });
     }
 }

@@ -172,22 +172,40 @@ impl<F: Framing> Net<F> {
 
     /// Picks a connection to abort when memory is short: the largest of the few that are closest to
     /// missing `deadline`, and so make the least progress. It examines only those few, however many
-    /// connections there are.
+    /// connections there are. It spares those that have been stalled for less than `stall_min`.
     pub(super) fn pick_victim(
         &mut self,
         deadline: Deadline,
+        stall_min: Duration,
         size: impl Fn(&NetConnection) -> usize,
     ) -> Option<(SocketKey, &NetConnection)> {
-        let nearest: Vec<_> = std::iter::from_fn(|| self.take_nearest(deadline))
+        let mut nearest: Vec<_> = std::iter::from_fn(|| self.take_nearest(deadline))
             .take(limits::EVICTION_CANDIDATES)
             .collect();
         for &key in &nearest {
             self.schedule(key, deadline);
         }
+        nearest.retain(|&key| self.stall(key, deadline) >= stall_min);
         let slots = &mut self.slots;
         let size_of = |key: &SocketKey| slots.find(*key).map_or(0, |connection| size(connection));
         let key = nearest.into_iter().max_by_key(size_of)?;
         self.slots.find(key).map(|connection| (key, &*connection))
+    }
+
+    /// How much of the timeout of `deadline` the connection has used.
+    fn stall(&mut self, key: SocketKey, deadline: Deadline) -> Duration {
+        let latest = self.now + self.timeout(deadline);
+        self.due(key, deadline)
+            .map_or(Duration::ZERO, |due| latest.since(due))
+    }
+
+    /// The stall of the connection that is closest to missing `deadline`.
+    pub(super) fn longest_stall(&mut self, deadline: Deadline) -> Duration {
+        let Some(key) = self.take_nearest(deadline) else {
+            return Duration::ZERO;
+        };
+        self.schedule(key, deadline);
+        self.stall(key, deadline)
     }
 
     /// Removes the heap entry of the connection that is closest to missing `deadline`.

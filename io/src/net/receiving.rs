@@ -5,6 +5,7 @@
 //! announced length.
 
 use std::io;
+use std::time::Duration;
 
 use rollcall_core::machine::Now;
 use rollcall_core::model::names::ConnectId;
@@ -319,9 +320,18 @@ impl<F: Framing> Net<F> {
     /// limit. Neither many small frames nor a few large abandoned ones can then block other
     /// clients.
     pub(super) fn limit_partial_frames(&mut self) {
-        while self.partial_bytes > self.settings.partial_bytes_max {
+        if self.partial_bytes > self.settings.partial_bytes_max {
+            self.close_slow_senders(self.settings.partial_bytes_max, Duration::ZERO);
+        }
+    }
+
+    /// Aborts connections that have been stalled for `stall_min`, until the incomplete frames fit
+    /// `bytes_max`.
+    #[cold]
+    pub(super) fn close_slow_senders(&mut self, bytes_max: usize, stall_min: Duration) {
+        while self.partial_bytes > bytes_max {
             let size = NetConnection::partial_bytes;
-            let Some((key, connection)) = self.pick_victim(Deadline::Frame, size) else {
+            let Some((key, connection)) = self.pick_victim(Deadline::Frame, stall_min, size) else {
                 return;
             };
             tracing::warn!(target: "rollcall_io::net::receiving", peer = %connection.peer, bytes = connection.partial.len(), "closing connection: incomplete frames exceed this core's memory limit");

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::time::Duration;
 
 use rollcall_core::limits;
 
@@ -63,17 +64,19 @@ impl<F: Framing> Net<F> {
         // Only aborts marked connections meanwhile, and they have nothing to send.
         dirty.append(&mut self.dirty);
         self.dirty = dirty;
-        self.limit_unsent();
+        self.limit_buffers();
     }
 
-    /// Aborts the slowest readers until the core's unsent output fits its limit.
-    fn limit_unsent(&mut self) {
+    /// Aborts the slowest readers among those stalled for `stall_min`, until the unsent output fits
+    /// `bytes_max`. Returns the bytes that remain.
+    #[cold]
+    pub(super) fn close_slow_readers(&mut self, bytes_max: usize, stall_min: Duration) -> usize {
         let mut freed = 0;
-        while self.pool.unsent_bytes() > self.settings.unsent_bytes_per_core_max + freed {
+        while self.pool.unsent_bytes() > bytes_max + freed {
             let Some((key, connection)) =
-                self.pick_victim(Deadline::Write, NetConnection::unsent_bytes)
+                self.pick_victim(Deadline::Write, stall_min, NetConnection::unsent_bytes)
             else {
-                return;
+                break;
             };
             let (peer, bytes) = (connection.peer, connection.in_flight_bytes);
             tracing::warn!(target: "rollcall_io::net::sending", %peer, bytes, "closing slow reader: unsent data exceeds this core's memory limit");
@@ -81,6 +84,7 @@ impl<F: Framing> Net<F> {
             freed += bytes;
             self.abort(key, SocketEndedBy::Us(CloseReason::SlowReader));
         }
+        self.pool.unsent_bytes().saturating_sub(freed)
     }
 
     fn start_send(&mut self, key: SocketKey) {

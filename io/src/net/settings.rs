@@ -31,9 +31,10 @@ pub struct NetOptions {
     pub unsent_bytes_max: usize,
     /// The queued bytes, without the longest body, above which a connection is aborted.
     pub unsent_bytes_abort: usize,
-    /// The limit on the unsent bytes of all connections of this core.
+    /// The limit on the unsent bytes of all connections of this table. The core's
+    /// [budget](crate::buffer_budget) may leave it less.
     pub unsent_bytes_per_core_max: usize,
-    /// The limit on the memory for all incomplete frames of this core.
+    /// The limit on the memory for all incomplete frames of this table, likewise.
     pub partial_bytes_max: usize,
     /// The receive budget per connection and turn.
     pub receive_bytes_per_turn_max: usize,

@@ -21,6 +21,8 @@ use super::{
     Admission, AdmissionError, CloseReason, ConnectionLimits, Flow, FrameLen, FrameService,
     Framing, LimitKey, Net, NetOptions, Outgoing, SocketEndedBy,
 };
+use crate::buffer_budget::BufferKind;
+use crate::buffer_budget::tests::{OtherServer, on_executor};
 
 /// The state of the scripted kernel.
 #[derive(Default)]
@@ -362,4 +364,48 @@ fn long_sends_share_a_turn_and_a_short_one_waits_for_none() {
         table.net.poll(table.now, &mut table.service);
     }
     assert_eq!(taken[..readers], vec![long; readers]);
+}
+
+#[test]
+fn a_slow_reader_of_another_protocol_closes_no_reader_of_this_table() {
+    on_executor(async || {
+        let (other, mut table) = (OtherServer::holding(80_000), TestTable::new());
+        table.connects();
+        table.queue(0, 150_000);
+
+        let must_close = [(); 2].map(|()| {
+            table.turn(Duration::ZERO);
+            other.review(
+                BufferKind::Unsent,
+                table.now.monotonic,
+                Duration::from_secs(2),
+            )
+        });
+        table.turn(Duration::ZERO);
+
+        assert_eq!(must_close, [false, true]);
+        assert_eq!(table.service.closed, []);
+    });
+}
+
+#[test]
+fn only_the_stalled_reader_makes_room_for_another_protocol() {
+    on_executor(async || {
+        let (other, mut table) = (OtherServer::holding(120_000), TestTable::new());
+        table.connects();
+        table.connects();
+        table.queue(0, 40_000);
+        table.turn(Duration::ZERO);
+        table.queue(1, 60_000);
+        table.turn(Duration::from_secs(2));
+
+        assert!(!other.review(BufferKind::Unsent, table.now.monotonic, Duration::ZERO));
+        table.turn(Duration::ZERO);
+
+        let slow = (
+            table.service.opened[0],
+            SocketEndedBy::Us(CloseReason::SlowReader),
+        );
+        assert_eq!(table.service.closed, [slow]);
+    });
 }

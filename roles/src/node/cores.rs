@@ -191,6 +191,8 @@ async fn open_core(
     mesh: Mesh<MeshMessage>,
     wakeup: &mut Wakeup,
 ) -> Result<Worker, StartError> {
+    let event_loop = assignment.wake_handle.clone();
+    plan.memory.buffers.install(Some(event_loop));
     let apis = ClientApis::new(
         assignment.core,
         assignment.wake_handle.clone(),

@@ -158,13 +158,14 @@ fn http_admission(config: &Config) -> Arc<Admission> {
 /// The limits of Nacos HTTP and `/v1` clients.
 fn client_http_capacity(config: &Config, cores: usize) -> HttpCapacity {
     let usual = HttpLimits::default().with_connections(limits::NACOS_HTTP_CONNECTIONS_MAX);
-    let memory = MemoryShares::new(config, memory_bytes(), cores);
+    let buffers = MemoryShares::new(config, memory_bytes(), cores).buffers;
     HttpCapacity::from(HttpLimits {
         connections: usual
             .connections
             .min(config.session.connections_max as usize),
-        partial_bytes: (memory.partial / cores).max(limits::HTTP_PARTIAL_BYTES_PER_CORE_MIN),
-        unsent_bytes: memory.unsent,
+        partial_bytes: (buffers.partial.peak_bytes / cores)
+            .max(limits::HTTP_PARTIAL_BYTES_PER_CORE_MIN),
+        unsent_bytes: buffers.unsent.peak_bytes,
         ..usual
     })
 }
