@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use argon2::Argon2;
+use argon2::{Algorithm, Argon2, Params, Version};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
@@ -42,7 +42,12 @@ impl Secret {
     pub fn hardened(&self, salt: &str) -> Self {
         let salt = Sha256::digest(salt);
         let mut hardened = Zeroizing::new([0; PROOF_BYTES]);
-        let done = Argon2::default().hash_password_into(&self.0, &salt, &mut *hardened);
+        // The secrets of all access keys depend on these values, so they must not follow the
+        // defaults of the library.
+        let (memory_kib, passes, lanes) = (19 * 1024, 2, 1);
+        let params = Params::new(memory_kib, passes, lanes, None).expect("valid constants");
+        let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);
+        let done = argon2.hash_password_into(&self.0, &salt, &mut *hardened);
         done.expect("the salt and output lengths are valid constants");
         Self(Zeroizing::new(hardened.to_vec()))
     }
