@@ -524,4 +524,23 @@ mod tests {
         }
         assert!(!format!("{keys:?}").contains(&secret));
     }
+
+    #[test]
+    fn secrets_and_tokens_are_as_specified() {
+        let shop = key(&["*"], &[], 7);
+        let token = "shop:1800000001000:7kCzBzvqBrU_tlMz6JbuoobRWq3rtEYf7A7mdY2_js8";
+
+        assert_eq!(
+            shop.secret(&root(), "shop"),
+            "HrVqTeEfaCj8rhnPDTb_ZyJ0y-R8_IDt-hkHGQlVpiQ"
+        );
+        assert_eq!(
+            shop.secret(&root().hardened("prod"), "shop"),
+            "FRLLDWTDQTIQ602zWiRI9p_BA4cZkhCEXheY5AtkviQ"
+        );
+        assert_eq!(
+            keys(&[("shop", &shop)]).verify_token(token, NOW),
+            Some("shop")
+        );
+    }
 }

@@ -14,6 +14,7 @@ mod form;
 mod formats;
 mod frames;
 mod golden;
+mod hashes;
 mod hostile;
 mod messages;
 mod mutations;

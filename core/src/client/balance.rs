@@ -110,3 +110,16 @@ fn hash(text: &str, seed: u64) -> u64 {
     let mixed = (hash ^ hash >> 33).wrapping_mul(0xff51_afd7_ed55_8ccd);
     mixed ^ mixed >> 33
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hash_of_a_balancing_key_is_as_specified() {
+        let key = hash("user-7", 0);
+
+        assert_eq!(key, 0x1912_45db_ccbd_09d2);
+        assert_eq!(hash("10.0.0.7:80", key), 0x5e12_9bb3_9ca6_9a76);
+    }
+}

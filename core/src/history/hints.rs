@@ -116,3 +116,21 @@ impl CauseHints {
         self.rotates_at = now + limits::HISTORY_CAUSE_TTL;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_key_of_a_hint_is_as_specified() {
+        let (service, id) = (DataInfoId::new("shop", "", ""), RegisterId::new("echo"));
+
+        assert_eq!(HintKind::Update.key(&service, &id), 0xb599_ff6f_09a8_72e7);
+        assert_eq!(HintKind::Removal.key(&service, &id), 0xb599_ff6f_09a8_72e8);
+        assert_eq!(HintKind::Held.key(&service, &id), 0xb599_ff6f_09a8_72e9);
+        assert_eq!(
+            HintKind::Replicated.key(&service, &id),
+            0xb599_ff6f_09a8_72ea
+        );
+    }
+}

@@ -491,4 +491,12 @@ mod tests {
         assert_ne!(joined, split);
         assert_ne!(joined.ring_hash(), split.ring_hash());
     }
+
+    #[test]
+    fn mix_is_as_specified() {
+        assert_eq!(mix(0x1), 0x5692_161d_100b_05e5);
+        assert_eq!(mix(0x9e37_79b9_7f4a_7c15), 0xe220_a839_7b1d_cdaf);
+        assert_eq!(mix(0xffff_ffff_ffff_ffff), 0xb4d0_55fc_f2cb_bd7b);
+        assert_eq!(unmix(0x5692_161d_100b_05e5), 1);
+    }
 }

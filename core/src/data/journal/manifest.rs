@@ -301,4 +301,14 @@ mod tests {
             4
         );
     }
+
+    #[test]
+    fn the_salt_of_a_segment_is_as_specified() {
+        let manifest = Manifest {
+            key: 7,
+            ..Manifest::default()
+        };
+
+        assert_eq!(manifest.salt(3), 0x91a0_7e38_daef_5cb8);
+    }
 }

@@ -99,4 +99,9 @@ mod tests {
 
         assert_ne!(load(), id);
     }
+
+    #[test]
+    fn the_checksum_of_the_id_is_as_specified() {
+        assert_eq!(text(NodeId(0xabc)), "0000000000000abc b591107b\n");
+    }
 }

@@ -60,3 +60,22 @@ fn points_of(node: &Candidate) -> Vec<u64> {
     points.sort_unstable();
     points
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_points_of_the_ring_are_as_specified() {
+        let points = points_of(&Candidate {
+            id: NodeId(7),
+            weight: 2,
+            zone: 0,
+        });
+
+        assert_eq!(points.len(), 128);
+        assert_eq!(points[0], 0x189_866a_568f_ccfd);
+        assert_eq!(points[127], 0xff36_a4f0_b9fc_f708);
+        assert_eq!(position(Slot(3)), 0xb7a4_712c_7456_2914);
+    }
+}

@@ -532,3 +532,18 @@ fn assert_invariants(table: &SlotTable, slot: Slot, then: &SlotRow, now: &SlotRo
         assert!(!now.is_complete);
     }
 }
+
+#[test]
+fn the_node_for_an_orphaned_slot_is_as_specified() {
+    let successors = Successors {
+        all: (1..=5).map(NodeId).collect(),
+        with_data: Vec::new(),
+    };
+
+    let nodes = (0..12).filter_map(|slot| successors.any_for(Slot(slot)));
+
+    assert_eq!(
+        nodes.collect::<Vec<_>>(),
+        [2, 2, 4, 1, 2, 1, 4, 2, 1, 3, 3, 2].map(NodeId)
+    );
+}

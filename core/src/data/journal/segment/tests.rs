@@ -624,3 +624,9 @@ fn forged_blocks_that_a_cut_moves_to_where_blocks_begin_have_the_wrong_salt() {
         assert_eq!(found_behind_a_cut(1, cut), 0, "{cut} bytes");
     }
 }
+
+#[test]
+fn the_salted_checksums_are_as_specified() {
+    assert_eq!(fragment_crc(7, 3, b"rollcall"), 0x83b3_78a4);
+    assert_eq!(head_crc(7, 3, b"rollcall"), 0x909f_e0c5);
+}
