@@ -13,6 +13,7 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
+use rollcall_core::support::address_key::AddressKey;
 
 use super::outgoing::InFlightSend;
 use super::transport::{Chunk, SocketEvent, SocketKey, SocketTransport, TransportErrors};
@@ -20,6 +21,8 @@ use super::{
     Admission, AdmissionError, CloseReason, ConnectionLimits, Flow, FrameLen, FrameService,
     Framing, LimitKey, Net, NetOptions, Outgoing, SocketEndedBy,
 };
+use crate::buffer_budget::BufferKind;
+use crate::buffer_budget::tests::{OtherServer, on_executor};
 
 /// The state of the scripted kernel.
 #[derive(Default)]
@@ -245,7 +248,7 @@ fn a_refusal_is_counted_by_the_limit_that_it_names() {
     table.connects();
     let socket = OwnedFd::from(table.clients.pop().expect("it has connected"));
     let peer = SocketAddr::from(([10, 0, 0, 1], 5000));
-    let key = LimitKey::Address(peer.ip());
+    let key = LimitKey::Address(AddressKey::exact(peer.ip()));
 
     table.net.refuse(
         &socket,
@@ -361,4 +364,48 @@ fn long_sends_share_a_turn_and_a_short_one_waits_for_none() {
         table.net.poll(table.now, &mut table.service);
     }
     assert_eq!(taken[..readers], vec![long; readers]);
+}
+
+#[test]
+fn a_slow_reader_of_another_protocol_closes_no_reader_of_this_table() {
+    on_executor(async || {
+        let (other, mut table) = (OtherServer::holding(80_000), TestTable::new());
+        table.connects();
+        table.queue(0, 150_000);
+
+        let must_close = [(); 2].map(|()| {
+            table.turn(Duration::ZERO);
+            other.review(
+                BufferKind::Unsent,
+                table.now.monotonic,
+                Duration::from_secs(2),
+            )
+        });
+        table.turn(Duration::ZERO);
+
+        assert_eq!(must_close, [false, true]);
+        assert_eq!(table.service.closed, []);
+    });
+}
+
+#[test]
+fn only_the_stalled_reader_makes_room_for_another_protocol() {
+    on_executor(async || {
+        let (other, mut table) = (OtherServer::holding(120_000), TestTable::new());
+        table.connects();
+        table.connects();
+        table.queue(0, 40_000);
+        table.turn(Duration::ZERO);
+        table.queue(1, 60_000);
+        table.turn(Duration::from_secs(2));
+
+        assert!(!other.review(BufferKind::Unsent, table.now.monotonic, Duration::ZERO));
+        table.turn(Duration::ZERO);
+
+        let slow = (
+            table.service.opened[0],
+            SocketEndedBy::Us(CloseReason::SlowReader),
+        );
+        assert_eq!(table.service.closed, [slow]);
+    });
 }
