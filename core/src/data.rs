@@ -409,6 +409,14 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 };
                 return self.interests().on_interest(now, interest, out);
             }
+            ToData::Version {
+                data_info_id,
+                token,
+            } => {
+                return self
+                    .interests()
+                    .on_version_request(session, data_info_id, token, out);
+            }
             ToData::NoInterest { data_info_id } => {
                 let now = now.monotonic;
                 return self.interests().on_no_interest(now, session, &data_info_id);

@@ -15,6 +15,9 @@
 //! change in any release. A module that has moved stays reachable at its old path.
 #![forbid(unsafe_code)]
 
+// The clients that do not speak Bolt.
+pub mod gateway_table;
+
 pub mod engine;
 
 // The state machines.

@@ -2,6 +2,7 @@
 
 pub mod boxes;
 pub mod clients;
+pub mod closing;
 pub(crate) mod memory;
 pub mod names;
 pub mod publisher;

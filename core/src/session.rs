@@ -551,6 +551,9 @@ impl Machine for Session {
             Event::Cause(id, hint) => {
                 self.send_to_home(now, self.home(&id), ToHome::Cause(id, hint), out);
             }
+            Event::Barrier(it) => {
+                self.send_to_home(now, self.home(&it.service), ToHome::Barrier(it), out)
+            }
             Event::Writable(connect_id) => side.on_writable(connect_id),
             Event::Closed {
                 connect_id,

@@ -1,7 +1,7 @@
 //! A gRPC server on a data core, built on the same connection table as Bolt. A connection stays on
 //! the core that accepted it, sends once per turn, and holds no buffer while idle.
 //!
-//! Requests run as tasks. Their responses, and the messages that the service pushes, wait in the
+//! Responses, and the messages that the service pushes, wait in the
 //! connection's [`GrpcSendQueue`] until the core flushes.
 
 mod client;
@@ -12,7 +12,6 @@ mod send_queue;
 mod tests;
 
 use std::fmt;
-use std::future::Future;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
@@ -24,7 +23,6 @@ use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::protocol::bolt::Measured;
 use rollcall_core::protocol::grpc::{self, GrpcConnection, GrpcMemory, Http2Error};
-use rollcall_core::protocol::nacos::GrpcMessage;
 use rollcall_core::stats::Stats;
 
 use crate::buffer_budget::{BufferAccount, BufferKind};
@@ -55,12 +53,8 @@ pub trait GrpcService: 'static {
     ) -> Rc<Self::Connection>;
     /// The client presented a certificate.
     fn on_certificate(&self, _connection: &Self::Connection, _certificate: &PeerCertificate) {}
-    /// Answers a unary request.
-    fn answer(
-        self: Rc<Self>,
-        connection: Rc<Self::Connection>,
-        message: Bytes,
-    ) -> impl Future<Output = GrpcMessage>;
+    /// Takes a unary request. It must get one [`GrpcSendQueue::respond`], at once or later.
+    fn on_request(self: &Rc<Self>, connection: &Rc<Self::Connection>, call: u32, message: Bytes);
     /// The client sent a message on its stream.
     fn on_stream_message(&self, connection: &Self::Connection, message: &[u8]);
     /// The transport has refused a call or the whole connection, and has told the client.

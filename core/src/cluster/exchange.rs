@@ -54,6 +54,14 @@ pub enum ToData {
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
     },
+    /// Requests the current version of the datum, for a read. The reader repeats it.
+    Version {
+        /// The service.
+        #[serde(with = "brief")]
+        data_info_id: DataInfoId,
+        /// Returned in the response.
+        token: Token,
+    },
 }
 
 impl ToData {
@@ -63,6 +71,7 @@ impl ToData {
             Self::Put { data_info_id, .. }
             | Self::Remove { data_info_id, .. }
             | Self::Interest { data_info_id, .. }
+            | Self::Version { data_info_id, .. }
             | Self::NoInterest { data_info_id } => data_info_id,
         }
     }
@@ -174,6 +183,16 @@ pub enum ToSession {
         /// That of the session's claim at the owner. A later claim stays.
         precedence: Precedence,
     },
+    /// The response to `Version`. The list with that version may follow later.
+    Version {
+        /// The service.
+        #[serde(with = "brief")]
+        data_info_id: DataInfoId,
+        /// The token of the request.
+        token: Token,
+        /// A version that includes every confirmed change.
+        version: DatumVersion,
+    },
 }
 
 impl ToSession {
@@ -189,6 +208,7 @@ impl ToSession {
             Self::Notice { data_info_id, .. }
             | Self::Snapshot { data_info_id, .. }
             | Self::Deregistered { data_info_id, .. }
+            | Self::Version { data_info_id, .. }
             | Self::Unchanged { data_info_id, .. } => Some(data_info_id),
         }
     }

@@ -125,7 +125,8 @@ impl PeerPayload {
     /// The lowest link protocol version that can carry this payload.
     pub fn protocol(&self) -> u8 {
         match self {
-            Self::ToSession(ToSession::Deregistered { .. }) => 6,
+            Self::ToData(ToData::Version { .. })
+            | Self::ToSession(ToSession::Deregistered { .. } | ToSession::Version { .. }) => 6,
             Self::ToData(_)
             | Self::Resync(_)
             | Self::Digests(_)

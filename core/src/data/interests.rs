@@ -1,7 +1,9 @@
 //! Handles a session's interest in a service: it gets the current list, then a notice per change.
 
+use crate::cluster::exchange::{ToSession, Token};
 use crate::machine::{Instant, Now};
 use crate::model::names::{DataInfoId, NodeCore};
+use crate::model::version::DatumVersion;
 
 use super::outbox::PendingInterest;
 use super::topology::Topology;
@@ -69,6 +71,26 @@ impl<'a, T: Topology> InterestHandler<'a, T> {
                 self.on_interest(now, interest, out);
             }
         }
+    }
+
+    /// An owner that is not complete sends nothing.
+    pub(super) fn on_version_request(
+        &mut self,
+        session: NodeCore,
+        data_info_id: DataInfoId,
+        token: Token,
+        out: &mut Vec<Effect>,
+    ) {
+        let datum = self.writer.state.datums.get(&data_info_id);
+        let version = datum.map_or(DatumVersion::UNKNOWN, |it| it.version());
+        let message = ToSession::Version {
+            data_info_id,
+            token,
+            version,
+        };
+        self.writer
+            .topology
+            .route(Effect::ToSession { session, message }, out);
     }
 
     pub(super) fn on_no_interest(

@@ -175,15 +175,23 @@ impl GrantTable {
         grant: &Grant,
         keep: impl Fn(&RegisterId) -> bool,
     ) -> Vec<(HeldRegistration, bool)> {
-        let (service, owner) = (grant.service(), grant.owner_tag());
-        let lowest_id = RegisterId::Uuid(Uuid::from_bytes([0; 16]));
-        let first = (service.clone(), Permission::Publish, None, lowest_id);
-        let keys = self.entries.range(first..).map(|(key, _)| key);
-        let keys = keys.take_while(|key| key.0 == *service && key.1 == Permission::Publish);
+        let (keys, owner) = (self.publishers_of(grant.service()), grant.owner_tag());
         let others = keys.filter(|key| key.2 != owner || !keep(&key.3));
         let others: Vec<_> = others.cloned().collect();
         let remove = |key: GrantKey| Some((self.entries.remove(&key)?.held, keep(&key.3)));
         others.into_iter().filter_map(remove).collect()
+    }
+
+    /// Whether the connection has a publisher of this service.
+    pub fn publishes(&self, service: &DataInfoId) -> bool {
+        self.publishers_of(service).next().is_some()
+    }
+
+    fn publishers_of(&self, service: &DataInfoId) -> impl Iterator<Item = &GrantKey> {
+        let lowest_id = RegisterId::Uuid(Uuid::from_bytes([0; 16]));
+        let first = (service.clone(), Permission::Publish, None, lowest_id);
+        let keys = self.entries.range(first..).map(|(key, _)| key);
+        keys.take_while(move |key| key.0 == *service && key.1 == Permission::Publish)
     }
 
     /// Removes and returns the registrations that `guard` does not allow.

@@ -112,6 +112,12 @@ pub const NACOS_PUSH_REPEAT_DELAY: Duration = Duration::from_millis(500);
 /// How long a Nacos subscription or query waits for the instance list. The client itself gives up
 /// after 3 s.
 pub const NACOS_LIST_TIMEOUT: Duration = Duration::from_millis(2_500);
+
+/// How long a lookup waits for a list that includes what its node has acknowledged. It then gets the last known list.
+pub const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How often a waiting lookup asks for its list again.
+pub const LIST_CALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum size of an HTTP request body: an operator's value or a list of addresses.
 pub const HTTP_BODY_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of an HTTP request head, and the size of hyper's read buffer. Java clients put all

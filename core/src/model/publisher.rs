@@ -35,6 +35,13 @@ pub struct Precedence {
 }
 
 impl Precedence {
+    /// That of a deregistration whose connection has not registered the instance. It hides no claim.
+    pub const UNCLAIMED: Self = Self {
+        version: 1,
+        stamp: 0,
+        timestamp: 0,
+    };
+
     /// Returns the key that orders claims among one session's connections. It omits the client's
     /// clock, which may have been set back.
     pub fn session_key(self) -> (i64, u64) {

@@ -341,6 +341,9 @@ impl ConnectionSide {
                 connect_id,
                 publishers,
             } => self.on_publishers_revoked(connect_id, publishers, out),
+            ToSocket::BarrierPassed { number, version } => {
+                out.push(Effect::BarrierPassed(number, version))
+            }
             ToSocket::Credit(credit) => self.credits.refund(home, credit),
         }
     }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use crate::gateway::Revocation;
 use crate::history::{Cause, CauseHint};
 use crate::model::clients::ClientSelector;
+use crate::model::closing::{CloseReason, SocketEndedBy};
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
@@ -57,6 +58,43 @@ pub enum ClosedBy {
     Redirect,
 }
 
+impl From<SocketEndedBy> for ClosedBy {
+    fn from(ended_by: SocketEndedBy) -> Self {
+        match ended_by {
+            // A client without the permission may not publish again, so it gets no grace period.
+            SocketEndedBy::Peer | SocketEndedBy::Us(CloseReason::NoRight) => Self::Client,
+            SocketEndedBy::Silent => Self::IdleTimeout,
+            SocketEndedBy::Us(CloseReason::Drain) => Self::Redirect,
+            // An operator closes a connection to make the client reconnect, so its publishers get a
+            // grace period. So do those of a client that left during a stall of this core, which
+            // may have been the cause.
+            SocketEndedBy::Operator | SocketEndedBy::Us(_) | SocketEndedBy::PeerDuringStall => {
+                Self::Server
+            }
+        }
+    }
+}
+
+/// Orders the reads of a service behind the writes that this node has acknowledged.
+#[derive(Debug)]
+pub struct Barrier {
+    /// Identifies the result on the sending core.
+    pub number: u32,
+    /// The service.
+    pub service: DataInfoId,
+    /// Which side of that order it stands for.
+    pub kind: BarrierKind,
+}
+
+/// What a barrier is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BarrierKind {
+    /// Its result is the lowest version that a read may return. There is none if the owner does not answer.
+    Read,
+    /// The owner has a change from another node, which this node is about to acknowledge.
+    Write,
+}
+
 /// A message to the home core. A request holds credit of this pair of cores until it is answered.
 #[derive(Debug)]
 pub enum ToHome {
@@ -93,6 +131,8 @@ pub enum ToHome {
         /// The reason, for the history.
         cause: Cause,
     },
+    /// A barrier. It holds no credit; the calls of the sender's clients bound it.
+    Barrier(Barrier),
     /// The cause of the registration that follows.
     Cause(DataInfoId, CauseHint),
     /// The provider has asked for the withdrawal that follows, so its overrides end.
@@ -233,6 +273,13 @@ pub enum ToSocket {
         connect_id: ConnectId,
         /// The id and the service of each.
         publishers: Vec<(RegisterId, DataInfoId)>,
+    },
+    /// The result of a barrier.
+    BarrierPassed {
+        /// Identifies the barrier.
+        number: u32,
+        /// The lowest version that a read may return.
+        version: DatumVersion,
     },
     /// Returns the credit of watch requests, and of requests whose response is delayed.
     Credit(u32),

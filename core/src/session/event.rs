@@ -17,7 +17,7 @@ use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId}
 use crate::model::version::DatumVersion;
 use crate::query::AdminCommand;
 
-use super::core_message::{ClosedBy, CoreMessage, RequestOrigin};
+use super::core_message::{Barrier, ClosedBy, CoreMessage, RequestOrigin};
 use super::request::ClientRequest;
 use super::response::{ClientResponse, ReplyTo};
 
@@ -113,6 +113,8 @@ pub enum Event {
     AdminCommand(AdminCommand),
     /// The node is shutting down. Connections that close afterwards keep their publishers.
     Draining,
+    /// The gateway asks for a barrier.
+    Barrier(Barrier),
 }
 
 /// The provider list of a service in another data center.
@@ -189,6 +191,8 @@ pub enum Effect {
     },
     /// Remove an override from the operator settings. It is repeated until they change.
     EndOverride(Box<Ending>),
+    /// Give the gateway the result of the barrier with this number.
+    BarrierPassed(u32, DatumVersion),
     /// Send a message to this core's shard, which owns the service.
     ToData {
         /// The message.

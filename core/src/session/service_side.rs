@@ -14,6 +14,7 @@ mod overrides;
 mod prefetch;
 mod publishing;
 mod queries;
+mod reads;
 mod refreshes;
 mod registrations;
 mod service_index;
@@ -60,8 +61,6 @@ impl ServiceHandler<'_> {
     /// Handles a message from the connection side of `core`, which may be this core.
     pub(super) fn on_message(&mut self, core: CoreId, message: ToHome) {
         let now = self.now.monotonic;
-        let registrations = &mut self.side.registrations;
-        let actions = &mut self.side.registration_actions;
         match message {
             ToHome::Register {
                 origin,
@@ -80,11 +79,8 @@ impl ServiceHandler<'_> {
                 data_info_id,
                 register_id,
                 cause,
-            } => {
-                let pending = PendingResponse::new(origin, register_id, 0);
-                registrations.withdraw(pending, data_info_id, cause, actions);
-                self.perform_registration_actions();
-            }
+            } => self.on_withdraw(origin, data_info_id, register_id, cause),
+            ToHome::Barrier(barrier) => self.on_barrier(core, barrier),
             ToHome::Cause(service, hint) => self.send_cause(&service, hint),
             ToHome::Deregistering {
                 connect_id,
@@ -136,19 +132,24 @@ impl ServiceHandler<'_> {
             side.degraded.on_owner_message(data_info_id);
         }
         match message {
-            ToSession::Done { token, refused } => {
-                side.registrations
-                    .on_done(token, refused, &mut side.registration_actions);
-                return self.perform_registration_actions();
-            }
+            ToSession::Done { token, refused } => return self.on_done(token, refused),
+            ToSession::Version {
+                data_info_id,
+                token,
+                version,
+            } => return self.on_version(&data_info_id, token, version),
             ToSession::Deregistered {
                 data_info_id,
                 register_id,
                 precedence,
             } => {
                 let actions = &mut side.registration_actions;
-                side.registrations
-                    .end_graces(&data_info_id, &register_id, precedence, actions);
+                side.registrations.end_graces(
+                    &data_info_id,
+                    &register_id,
+                    Some(precedence),
+                    actions,
+                );
                 return self.perform_registration_actions();
             }
             ToSession::Notice {

@@ -1,14 +1,12 @@
 //! One gRPC client: joins its HTTP/2 state to its socket, its send queue and the service.
 
 use std::rc::Rc;
-use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::protocol::grpc::{GrpcConnection, GrpcEvent, GrpcOutput, Http2Error};
 
-use crate::executor::rt;
 use crate::net::{Outgoing, SocketEndedBy};
 
 use super::GrpcService;
@@ -110,22 +108,6 @@ pub(super) struct ClientOutput<'a, S: GrpcService> {
     connection: &'a Rc<S::Connection>,
 }
 
-impl<S: GrpcService> ClientOutput<'_, S> {
-    fn start_request(&self, call: u32, message: Bytes) {
-        let (service, queue) = (Rc::clone(self.service), Rc::clone(self.queue));
-        let mut answer = Box::pin(service.answer(Rc::clone(self.connection), message));
-        // The first poll forwards or even answers most requests, so do it in this turn instead of
-        // waiting for the task to run.
-        let mut context = Context::from_waker(Waker::noop());
-        match answer.as_mut().poll(&mut context) {
-            Poll::Ready(message) => queue.respond(call, message),
-            Poll::Pending => {
-                rt::spawn(async move { queue.respond(call, answer.await) });
-            }
-        }
-    }
-}
-
 impl<S: GrpcService> GrpcOutput for ClientOutput<'_, S> {
     fn has_room(&mut self) -> bool {
         self.out.has_room()
@@ -146,7 +128,9 @@ impl<S: GrpcService> GrpcOutput for ClientOutput<'_, S> {
 
     fn on_event(&mut self, event: GrpcEvent<'_>) {
         match event {
-            GrpcEvent::Request { call, message } => self.start_request(call, message),
+            GrpcEvent::Request { call, message } => {
+                self.service.on_request(self.connection, call, message)
+            }
             GrpcEvent::StreamMessage(message) => {
                 self.service.on_stream_message(self.connection, message);
             }

@@ -1,10 +1,7 @@
 //! The send queue of one gRPC client, which also carries the request to close its connection.
 
 use std::cell::{Cell, RefCell};
-use std::future::{Future, poll_fn};
-use std::pin::pin;
 use std::rc::Rc;
-use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
@@ -48,10 +45,10 @@ pub(super) enum PendingGrpcMessage {
 }
 
 /// The send queue of one client.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct GrpcSendQueue {
-    /// Where to schedule a flush. `None` for a client without a connection.
-    flush_list: Option<(Rc<FlushList>, ConnectId)>,
+    flush_list: Rc<FlushList>,
+    connection: ConnectId,
     is_scheduled: Cell<bool>,
     waiting: RefCell<Vec<PendingGrpcMessage>>,
     /// All messages that have not been written in full.
@@ -61,14 +58,19 @@ pub struct GrpcSendQueue {
     /// Since when the client has read nothing.
     blocked_since: Cell<Option<Instant>>,
     closed_by: Cell<Option<SocketEndedBy>>,
-    connection: RefCell<Option<Waker>>,
 }
 
 impl GrpcSendQueue {
     pub(super) fn new(flush_list: Rc<FlushList>, connection: ConnectId) -> Self {
         Self {
-            flush_list: Some((flush_list, connection)),
-            ..Self::default()
+            flush_list,
+            connection,
+            is_scheduled: Cell::default(),
+            waiting: RefCell::default(),
+            unwritten: Backlog::default(),
+            responses: Backlog::default(),
+            blocked_since: Cell::default(),
+            closed_by: Cell::default(),
         }
     }
 
@@ -90,7 +92,7 @@ impl GrpcSendQueue {
     }
 
     /// Queues the response to a call.
-    pub(super) fn respond(&self, call: u32, message: GrpcMessage) {
+    pub fn respond(&self, call: u32, message: GrpcMessage) {
         self.responses.bytes.update(|bytes| bytes + message.len());
         self.enqueue(PendingGrpcMessage::Response(call, message));
     }
@@ -108,12 +110,13 @@ impl GrpcSendQueue {
 
     /// Schedules this connection for the next flush.
     pub(super) fn schedule_flush(&self) {
-        if let Some((flush_list, connection)) = &self.flush_list
-            && !self.is_scheduled.replace(true)
-        {
+        if !self.is_scheduled.replace(true) {
             // Bounded by the connections: each is in it once.
-            flush_list.connections.borrow_mut().push(*connection);
-            flush_list.wake_handle.wake_if_asleep();
+            self.flush_list
+                .connections
+                .borrow_mut()
+                .push(self.connection);
+            self.flush_list.wake_handle.wake_if_asleep();
         }
     }
 
@@ -134,9 +137,6 @@ impl GrpcSendQueue {
         if self.closed_by.get().is_none() {
             self.closed_by.set(Some(ended_by));
             self.schedule_flush();
-            if let Some(waker) = self.connection.take() {
-                waker.wake();
-            }
         }
     }
 
@@ -147,22 +147,6 @@ impl GrpcSendQueue {
 
     pub(super) fn closed_by(&self) -> Option<SocketEndedBy> {
         self.closed_by.get()
-    }
-
-    /// The future's output, or the reason if the connection closes first.
-    pub async fn unless_closed<T>(
-        &self,
-        future: impl Future<Output = T>,
-    ) -> Result<T, SocketEndedBy> {
-        let mut future = pin!(future);
-        poll_fn(|context| {
-            if let Some(ended_by) = self.closed_by.get() {
-                return Poll::Ready(Err(ended_by));
-            }
-            self.connection.replace(Some(context.waker().clone()));
-            future.as_mut().poll(context).map(Ok)
-        })
-        .await
     }
 
     /// Updates the stall timer from whether output is still pending and whether the client read

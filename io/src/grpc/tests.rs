@@ -9,6 +9,8 @@ use crate::buffer_budget::tests::OtherServer;
 use crate::executor;
 use crate::net::ConnectionLimits;
 
+use rollcall_core::protocol::nacos::GrpcMessage;
+
 use super::*;
 
 const LIMIT: usize = 100_000;
@@ -29,30 +31,35 @@ struct ListService {
 }
 
 impl GrpcService for ListService {
-    type Connection = SocketAddr;
+    type Connection = (SocketAddr, Rc<GrpcSendQueue>);
 
-    fn opened(&self, peer: SocketAddr, _: SocketAddr, _: Rc<GrpcSendQueue>) -> Rc<SocketAddr> {
-        Rc::new(peer)
+    fn opened(
+        &self,
+        peer: SocketAddr,
+        _: SocketAddr,
+        queue: Rc<GrpcSendQueue>,
+    ) -> Rc<Self::Connection> {
+        Rc::new((peer, queue))
     }
 
-    async fn answer(self: Rc<Self>, _: Rc<SocketAddr>, request: Bytes) -> GrpcMessage {
+    fn on_request(self: &Rc<Self>, connection: &Rc<Self::Connection>, call: u32, request: Bytes) {
         *self.requests.borrow_mut() += 1;
         let shared = match request.len() {
             0 => self.shared_list.clone(),
             len => vec![0; 1_000 * len].into(),
         };
         let own = Bytes::new();
-        GrpcMessage { own, shared }
+        connection.1.respond(call, GrpcMessage { own, shared });
     }
 
-    fn on_refused(&self, peer: &SocketAddr, _: &Refusal) {
+    fn on_refused(&self, (peer, _): &Self::Connection, _: &Refusal) {
         self.refused.borrow_mut().push(*peer);
     }
 
-    fn on_stream_message(&self, _: &SocketAddr, _: &[u8]) {}
-    fn sent(&self, _: &SocketAddr, _: u32) {}
-    fn on_writable(&self, _: &SocketAddr) {}
-    fn closed(&self, _: &SocketAddr, _: SocketEndedBy) {}
+    fn on_stream_message(&self, _: &Self::Connection, _: &[u8]) {}
+    fn sent(&self, _: &Self::Connection, _: u32) {}
+    fn on_writable(&self, _: &Self::Connection) {}
+    fn closed(&self, _: &Self::Connection, _: SocketEndedBy) {}
 }
 
 struct Core {

@@ -1,7 +1,7 @@
 //! The gateway of one core, together with the Nacos and `/v1` front ends on top of it.
 //!
 //! The worker calls this type for everything that involves more than one of them: startup,
-//! shutdown, timers and the session's output.
+//! shutdown and timers.
 
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, TcpListener};
@@ -9,20 +9,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_base::http::access::AccessPolicy;
-use rollcall_core::engine::ClientEffect;
-use rollcall_core::gateway::leases::LeaseEvent;
 use rollcall_core::gateway::probes::ProbeNetworks;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId, Name};
-use rollcall_core::protocol::nacos::{ContextPath, Visibility, response};
-use rollcall_core::session::Session;
+use rollcall_core::protocol::nacos::{ContextPath, Visibility};
 use rollcall_core::support::tables::Seed;
 use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::http::HttpServer;
-use rollcall_io::net::{Admission, NetOptions, SocketEndedBy, TransportKind};
+use rollcall_io::net::{Admission, NetOptions, TransportKind};
 
-use super::gateway::{Gateway, GatewayOptions, StoredInstances};
+use super::gateway::{Gateway, GatewayOptions, StoredInstances, Table};
 use super::http::HttpApi;
 use super::http_port::HttpPort;
 use super::nacos::Nacos;
@@ -144,7 +141,7 @@ impl ClientApis {
         if let Some(stored) = &self.stored {
             stored.stop();
         }
-        self.gateway.on_lease_event(LeaseEvent::Stopping);
+        self.gateway.update(Table::stop);
         if let Some(server) = self.http_server.take() {
             rt::spawn(async {
                 // Clients whose requests are cut off retry on another node.
@@ -154,24 +151,20 @@ impl ClientApis {
     }
 
     /// Asks the clients that hold no connection to move to another node.
-    pub fn ask_to_move(&self, now: Instant) {
-        self.gateway.ask_to_move(now);
+    pub fn ask_to_move(&self) {
+        self.gateway.update(Table::ask_to_move);
         self.gateway.end_config_polls();
     }
 
     /// Whether closing a connection makes its client reconnect. Closing the virtual connection of a
     /// lease, a persistent instance or the DNS cache would only lose its registrations.
     pub fn can_move(&self, id: ConnectId) -> bool {
-        !id.is_gateway()
-            || self
-                .gateway
-                .find(id)
-                .is_some_and(|it| it.notices_close.get())
+        !id.is_gateway() || self.gateway.table().can_move(id)
     }
 
     /// Whether nothing is queued for the worker.
     pub fn is_idle(&self) -> bool {
-        self.gateway.is_idle() && !self.nacos.has_poll_messages()
+        self.gateway.is_idle()
     }
 
     /// Returns whether the core may sleep. If it may, any further client input wakes it.
@@ -179,55 +172,27 @@ impl ClientApis {
         self.is_idle() && self.nacos.prepare_sleep(now, deadline)
     }
 
-    /// Applies an effect of the session to a gateway connection.
-    pub fn apply_effect(&self, effect: ClientEffect, session: &mut Session) {
-        let Some(connection) = self.gateway.find(effect.connect_id()) else {
+    /// Handles the gateway's timeouts, and with them the periodic work of the Nacos front end. Only
+    /// the worker calls it, because only the worker notices a stall.
+    pub fn sweep(&self, now: Now) {
+        if self.next_timeout().is_none_or(|at| now.monotonic < at) {
             return;
-        };
-        match effect {
-            ClientEffect::Response {
-                reply_to, response, ..
-            } => connection.on_response(reply_to.request_id, response),
-            ClientEffect::Push { request_id, .. } => {
-                if let Some(push) = self.gateway.take_push(&connection, request_id, session) {
-                    self.nacos.push(&connection, request_id, push, session);
-                }
-            }
-            ClientEffect::Resume(_) => self.gateway.schedule(connection),
-            ClientEffect::Close(_) => connection.outbox.close(SocketEndedBy::Operator),
+        }
+        self.gateway.update_at(now, Table::handle_timeout);
+        if now.monotonic.since(self.swept_at.get()) >= limits::NACOS_IDLE_CHECK_INTERVAL / 2 {
+            self.swept_at.set(now.monotonic);
+            self.nacos.sweep(now.monotonic);
         }
     }
 
-    /// Handles the leases that are due, and runs the periodic sweep if it is due: polls and
-    /// liveness probes.
-    pub fn sweep(&self, now: Instant) {
-        self.gateway.handle_lease_timeouts(now);
-        if self.gateway.connections() == 0
-            || now.since(self.swept_at.get()) < limits::NACOS_IDLE_CHECK_INTERVAL
-        {
-            return;
-        }
-        self.swept_at.set(now);
-        self.nacos.sweep(now);
-        // Last, because the sweeps above mark the connections of connectionless clients as active.
-        self.gateway.check_liveness(now, response::liveness_probe);
-    }
-
-    /// When the next sweep or lease is due.
+    /// When the next sweep is due.
     pub fn next_timeout(&self) -> Option<Instant> {
-        let has_connections = self.gateway.connections() > 0;
-        let sweep =
-            has_connections.then(|| self.swept_at.get() + limits::NACOS_IDLE_CHECK_INTERVAL);
-        sweep
-            .into_iter()
-            .chain(self.gateway.next_lease_timeout())
-            .min()
+        self.gateway.next_timeout()
     }
 
     /// Restarts all idle timers after a stall of this core.
     pub fn on_stall(&self, now: Now) {
         self.nacos.on_stall(now);
-        self.gateway.on_stall(now.monotonic);
-        self.gateway.on_lease_event(LeaseEvent::Stalled);
+        self.gateway.update_at(now, Table::on_stall);
     }
 }

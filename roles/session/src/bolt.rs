@@ -2,7 +2,7 @@
 //! into bytes (`perform`).
 
 pub mod cancel;
-mod gateway_events;
+mod connection_changes;
 mod trace;
 
 use std::net::{IpAddr, SocketAddr};
@@ -10,6 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use rollcall_base::runtime::change_trace::ChangeTracer;
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::{Protocol, RefusalKind};
+use rollcall_core::gateway_table::ConnectionChange;
 use rollcall_core::machine::Now;
 use rollcall_core::model::names::{ConnectId, Interner, Name};
 use rollcall_core::protocol::bolt::{
@@ -20,7 +21,7 @@ use rollcall_core::protocol::sofa::{
 };
 use rollcall_core::session::request::ClientRequest;
 use rollcall_core::session::response::ReplyTo;
-use rollcall_core::session::{self, Event, RefusedRegistration};
+use rollcall_core::session::{Event, RefusedRegistration};
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
 use rollcall_io::net::{
@@ -68,9 +69,7 @@ pub struct ClientHandler {
 
 impl FrameService<Bolt> for ClientHandler {
     fn opened(&mut self, connect_id: ConnectId, peer: SocketAddr, local: SocketAddr) {
-        for listener in &mut self.listeners {
-            listener.connected(connect_id, peer, local);
-        }
+        self.on_connection_change(ConnectionChange::Opened(connect_id, peer, local));
         let stamp = Clock::stamp();
         self.engine.enqueue(Event::Opened {
             connect_id,
@@ -135,25 +134,10 @@ impl FrameService<Bolt> for ClientHandler {
     }
 
     fn closed(&mut self, connect_id: ConnectId, closed_by: SocketEndedBy) {
-        self.count_closed(closed_by);
         self.permissions.on_closed(connect_id);
         self.tracer.on_closed(connect_id);
-        for listener in &mut self.listeners {
-            listener.disconnected(connect_id, closed_by);
-        }
-        let closed_by = match closed_by {
-            SocketEndedBy::Peer => session::ClosedBy::Client,
-            SocketEndedBy::Silent => session::ClosedBy::IdleTimeout,
-            // The client may not publish again, so its publishers get no grace period.
-            SocketEndedBy::Us(CloseReason::NoRight) => session::ClosedBy::Client,
-            SocketEndedBy::Us(CloseReason::Drain) => session::ClosedBy::Redirect,
-            // An operator closes a connection to make the client reconnect, so its publishers get a
-            // grace period. So do those of a client that left during a stall of this core, which
-            // may have been the cause.
-            SocketEndedBy::Operator | SocketEndedBy::Us(_) | SocketEndedBy::PeerDuringStall => {
-                session::ClosedBy::Server
-            }
-        };
+        self.on_connection_change(ConnectionChange::Closed(connect_id, closed_by));
+        let closed_by = closed_by.into();
         self.engine.enqueue(Event::Closed {
             connect_id,
             closed_by,

@@ -13,6 +13,7 @@ use rollcall_base::config::Config;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::dns::{self, DnsAccess, DnsClient, DnsServer, SubscriptionChange};
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
+use rollcall_core::gateway_table::ClientKind;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
 use rollcall_core::stats::Stats;
@@ -23,7 +24,7 @@ use rollcall_io::udp_server::{
     RequestSource, TcpEndpoints, TcpFallback, TcpRequestHandler, UdpServer, UdpServerSockets,
 };
 
-use crate::gateway::{Gateway, ListSink, ListUpdate, ListWatcher};
+use crate::gateway::{Endpoints, Gateway, ListSink, ListUpdate, ListWatcher};
 
 /// After a search the task pauses this many times as long, so made-up names use about a tenth of
 /// the time.
@@ -230,8 +231,13 @@ impl Dns {
             none => {
                 let stopping = || Refusal::new(RefusalKind::Unavailable, "the node is stopping");
                 let sink = self.running().ok_or_else(stopping)?;
-                let watcher = ListWatcher::new(&self.gateway, self.caller.peer, sink);
-                none.insert(watcher.map_err(|reason| Refusal::new(RefusalKind::Busy, reason))?)
+                let (peer, local) = (self.caller.peer, self.caller.peer);
+                none.insert(ListWatcher::new(
+                    &self.gateway,
+                    ClientKind::Cache,
+                    Endpoints { peer, local },
+                    sink,
+                )?)
             }
         };
         watcher.subscribe(&grant, id);

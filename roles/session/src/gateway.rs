@@ -1,71 +1,66 @@
-//! The shared layer between a core's session and its clients that do not speak Bolt.
+//! Drives a core's [`GatewayTable`] for the front ends that do not speak Bolt.
 //!
-//! The session knows only connections, requests and pushes. The gateway gives each Nacos, HTTP or
-//! DNS client a virtual connection, and queues that connection's events for the worker. The events
-//! of one client are handled in order, and a request without credit waits for it, as on a Bolt
-//! connection. A front end reaches the session only with a grant from the core's guard. The gateway
-//! also holds the channel to the control executor.
+//! It gives the table the time, carries out its effects and wakes the worker. A front end reaches the
+//! table only with a grant from the core's guard. The gateway also holds the channel to the control
+//! executor, and the configuration entries.
 
 pub(crate) mod access;
+mod calls;
 mod config;
-mod connection;
-mod connectionless;
 mod control;
 mod credentials;
+mod grpc_client;
 mod history;
 mod http_error;
 mod leases;
-mod list;
-mod moving;
+mod outlets;
 mod overrides;
 mod permit;
-pub(crate) mod requests;
 mod revocation;
 mod service_lists;
 mod stored;
 mod stored_requests;
 mod watcher;
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
-use std::net::SocketAddr;
+use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::runtime::change_trace::ChangeTracer;
+use rollcall_base::runtime::messages::PollMessage;
+use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::Guard;
+use rollcall_core::gateway_table::{ConnectionChange, GatewayEffect, GatewayTable, TableOptions};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
+use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId, Interner, Name};
-use rollcall_core::protocol::json;
-use rollcall_core::protocol::nacos::{GrpcMessage, Visibility};
-use rollcall_core::query::topic::Projection;
-use rollcall_core::session::Session;
-use rollcall_core::session::pushes::PushContent;
+use rollcall_core::protocol::nacos::{Visibility, response};
 use rollcall_core::session::queries::TransportInfo;
 use rollcall_core::support::tables::Seed;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::WakeHandle;
-use rollcall_io::grpc::GrpcSendQueue;
-use rollcall_io::net::{Admission, CloseReason, SocketEndedBy};
+use rollcall_io::log_limit::LogLimiter;
+use rollcall_io::net::{Admission, SocketEndedBy};
 use slab::Slab;
 
 use crate::permissions::SharedGuard;
+use calls::Waiter;
 use config::ServedConfigs;
 use control::ControlClient;
-use leases::LeaseDriver;
+use outlets::Outlets;
 use service_lists::ServiceScans;
 
-pub use connection::GatewayEvent;
-pub(crate) use connection::{Endpoints, GatewayConnection};
+pub(crate) use calls::Call;
+pub(crate) use grpc_client::{GrpcCall, GrpcClient, GrpcStream, ResponseKind};
 pub(crate) use http_error::HttpError;
-pub use leases::LeaseRoute;
-pub(crate) use list::{ListSink, ListUpdate};
+pub(crate) use outlets::{Endpoints, ListSink, Outlet};
+pub use rollcall_core::gateway_table::LeaseRoute;
+pub(crate) use rollcall_core::gateway_table::ListUpdate;
 pub use stored::StoredInstances;
 pub(crate) use watcher::ListWatcher;
 
-/// The most events of one connection that are handled before other connections get their turn.
-const EVENTS_PER_TURN: usize = 256;
+pub(crate) type Table = GatewayTable<Outlets>;
 
 /// What a gateway is created with.
 pub(crate) struct GatewayOptions {
@@ -79,7 +74,7 @@ pub(crate) struct GatewayOptions {
     pub(crate) admission: Arc<Admission>,
 }
 
-/// The virtual connections of one core.
+/// The gateway of one core.
 pub struct Gateway {
     pub(crate) core: CoreId,
     /// Wakes the worker when there is something to handle.
@@ -88,29 +83,26 @@ pub struct Gateway {
     pub(crate) names: RefCell<Interner>,
     /// Sends requests to the control executor.
     pub control: ControlClient,
-    zone: Name,
     visibility: Visibility,
     access: AccessPolicy,
     guard: SharedGuard,
     /// Counts the changes of the access keys.
     keys_version: Cell<u64>,
-    leases: LeaseDriver,
+    table: RefCell<Table>,
+    /// The table's next timeout.
+    due_at: Cell<Option<Instant>>,
+    /// The worker has something to pass on, or an earlier timeout to sleep until.
+    needs_turn: Cell<bool>,
+    /// Effects are being carried out further up the stack.
+    is_performing: Cell<bool>,
+    /// The calls that tasks await, by ticket.
+    waiters: RefCell<Slab<Waiter>>,
+    poll_messages: RefCell<Vec<(CoreId, Box<PollMessage>)>>,
     configs: ServedConfigs,
-    connections: RefCell<Slab<Rc<GatewayConnection>>>,
-    /// The generation of the next connection id.
-    next_generation: Cell<u32>,
-    /// Connections with queued events, each at most once.
-    ready: RefCell<VecDeque<Rc<GatewayConnection>>>,
     service_scans: ServiceScans,
     /// The number of malformed or refused requests.
     refused_count: Cell<u64>,
-    /// When this core last resumed after a stall. A client that disconnects soon afterwards may
-    /// have timed out because of it.
-    stalled_at: Cell<Option<Instant>>,
-    /// When connectionless clients were last asked to move to another node.
-    asked_to_move_at: Cell<Option<Instant>>,
-    /// The node is isolated, and other session nodes may be up.
-    is_cut_off: Cell<bool>,
+    stored_log: LogLimiter,
 }
 
 impl Gateway {
@@ -120,259 +112,172 @@ impl Gateway {
         seed: Seed,
         options: GatewayOptions,
     ) -> Self {
+        let GatewayOptions {
+            zone,
+            visibility,
+            access,
+            admission,
+        } = options;
+        let (guard, outlets) = (
+            Guard::new(access.empty_keys()),
+            Outlets::new(Arc::clone(&admission), seed),
+        );
+        let options = TableOptions {
+            core,
+            seed,
+            zone,
+            visibility,
+            guard: guard.clone(),
+        };
         Self {
             core,
             control: ControlClient::new(core, wake_handle.clone()),
             wake_handle,
-            admission: options.admission,
+            admission,
             names: RefCell::new(Interner::new(seed)),
-            zone: options.zone,
-            visibility: options.visibility,
-            guard: Rc::new(RefCell::new(Guard::new(options.access.empty_keys()))),
-            access: options.access,
+            visibility,
+            guard: Rc::new(RefCell::new(guard)),
+            access,
             keys_version: Cell::default(),
-            leases: LeaseDriver::new(),
+            table: RefCell::new(Table::new(Clock::now(), outlets, options)),
+            due_at: Cell::default(),
+            needs_turn: Cell::default(),
+            is_performing: Cell::default(),
+            waiters: RefCell::default(),
+            poll_messages: RefCell::default(),
             configs: ServedConfigs::default(),
-            connections: RefCell::default(),
-            next_generation: Cell::default(),
-            ready: RefCell::default(),
             service_scans: ServiceScans::default(),
             refused_count: Cell::default(),
-            stalled_at: Cell::default(),
-            asked_to_move_at: Cell::default(),
-            is_cut_off: Cell::default(),
+            stored_log: LogLimiter::new(limits::PROBE_LOG_LINES_MAX, limits::REFUSAL_LOG_INTERVAL),
         }
+    }
+
+    pub(crate) fn table(&self) -> Ref<'_, Table> {
+        self.table.borrow()
+    }
+
+    /// Gives the table an input, and carries out its effects.
+    pub(crate) fn update<T>(&self, input: impl FnOnce(&mut Table) -> T) -> T {
+        self.update_at(Clock::now(), input)
+    }
+
+    pub(crate) fn update_at<T>(&self, now: Now, input: impl FnOnce(&mut Table) -> T) -> T {
+        self.table.borrow_mut().set_time(now);
+        self.update_untimed(input)
+    }
+
+    /// Like [`Self::update`], for an input that needs no time or follows one that has set it.
+    pub(crate) fn update_untimed<T>(&self, input: impl FnOnce(&mut Table) -> T) -> T {
+        let result = input(&mut self.table.borrow_mut());
+        self.perform_effects();
+        result
+    }
+
+    fn perform_effects(&self) {
+        // A sink may give the table an input while it takes a list.
+        if self.is_performing.replace(true) {
+            return;
+        }
+        let next = || self.table.borrow_mut().next_effect();
+        std::iter::from_fn(next).for_each(|effect| self.perform(effect));
+        self.is_performing.set(false);
+        let due_at = self.table().next_timeout();
+        let previous = self.due_at.replace(due_at);
+        let is_earlier = due_at.is_some_and(|at| previous.is_none_or(|it| at < it));
+        if is_earlier || !self.table().is_idle() {
+            self.request_turn();
+        }
+    }
+
+    fn perform(&self, effect: GatewayEffect<Call>) {
+        match effect {
+            GatewayEffect::Respond(call, result) => self.respond(call, result),
+            GatewayEffect::Push(id, list) => self.push(id, list),
+            GatewayEffect::Probe(id) => {
+                if let Some(client) = self.grpc_client(id) {
+                    client.outbox.send(response::liveness_probe(), None);
+                }
+            }
+            GatewayEffect::Close(id, ended_by) => {
+                if let Some(client) = self.grpc_client(id) {
+                    client.outbox.close(ended_by);
+                }
+            }
+            GatewayEffect::Ended(id) => self.on_ended(id),
+            GatewayEffect::StoredRefused(text, refusal) => {
+                if self.stored_log.allow().is_some() {
+                    tracing::warn!(target: "rollcall::nacos::persistent", reason = %refusal, text, "cannot publish a persistent instance; retrying");
+                }
+            }
+        }
+    }
+
+    fn request_turn(&self) {
+        self.needs_turn.set(true);
+        self.wake_handle.wake_if_asleep();
     }
 
     /// Whether nothing is queued for the worker.
     pub(crate) fn is_idle(&self) -> bool {
-        self.ready.borrow().is_empty() && self.control.is_idle() && self.leases.is_idle()
+        !self.needs_turn.get() && self.control.is_idle()
     }
 
-    /// Opens a virtual connection. Only a gRPC client has a `line` for its output.
-    pub(crate) fn opened(
-        &self,
-        peer: SocketAddr,
-        local: SocketAddr,
-        line: Option<Rc<GrpcSendQueue>>,
-    ) -> Rc<GatewayConnection> {
-        let mut connections = self.connections.borrow_mut();
-        let entry = connections.vacant_entry();
-        let slot = u32::try_from(entry.key()).expect("the connection count fits in u32");
-        let generation = self.next_generation.get();
-        self.next_generation
-            .set((generation + 1) % ConnectId::GRPC_GENERATION_BIT);
-        let (generation, line) = match line {
-            Some(line) => (generation | ConnectId::GRPC_GENERATION_BIT, line),
-            None => (generation, Rc::default()),
-        };
-        let id = ConnectId {
-            core: self.core,
-            slot: ConnectId::FIRST_GATEWAY_SLOT + slot,
-            generation,
-        };
-        let connection = Rc::new(GatewayConnection::new(id, peer, line, Clock::now()));
-        entry.insert(Rc::clone(&connection));
-        drop(connections);
-        self.queue_event(&connection, GatewayEvent::Opened { peer, local });
-        connection
+    /// Passes the queued events to the engine. The worker takes the outgoing messages just before.
+    pub fn feed(&self, engine: &mut Engine<ChangeTracer>) -> Vec<ConnectionChange> {
+        self.needs_turn.set(!self.poll_messages.borrow().is_empty());
+        self.update_at(engine.now(), |table| table.feed(engine, Clock::stamp))
     }
 
-    /// Queues the end of a connection for the session.
-    pub(crate) fn on_closed(&self, connection: &GatewayConnection, ended_by: SocketEndedBy) {
-        let is_recent = |at: Instant| Clock::monotonic() < at + limits::CATCH_UP_MAX;
-        let ended_by = match ended_by {
-            SocketEndedBy::Peer if self.stalled_at.get().is_some_and(is_recent) => {
-                SocketEndedBy::PeerDuringStall
+    /// Takes the results of barriers from the engine's output.
+    pub fn take_barriers(&self, engine: &mut Engine<ChangeTracer>) {
+        self.update_at(engine.now(), |table| {
+            for (number, version) in engine.output.barriers.drain(..) {
+                table.on_barrier(number, version);
             }
-            // The client obeyed a redirect and will register on another node.
-            SocketEndedBy::Peer if connection.redirect_deadline.get().is_some() => {
-                SocketEndedBy::Us(CloseReason::Drain)
-            }
-            ended_by => ended_by,
-        };
-        if let Some(connection) = self.find(connection.id) {
-            self.queue_event(&connection, GatewayEvent::Closed(ended_by));
-        }
+        });
     }
 
-    pub(crate) fn find(&self, id: ConnectId) -> Option<Rc<GatewayConnection>> {
-        let slot = id.slot - ConnectId::FIRST_GATEWAY_SLOT;
-        let connections = self.connections.borrow();
-        let connection = connections.get(slot as usize)?;
-        (connection.id == id).then(|| Rc::clone(connection))
+    /// Applies an effect of the session to a gateway connection.
+    pub fn apply_effect(&self, effect: ClientEffect, engine: &mut Engine<ChangeTracer>) {
+        self.update_at(engine.now(), |table| {
+            table.on_effect(effect, engine.session())
+        });
+    }
+
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        self.due_at.get()
     }
 
     /// Closes a connection, if it is still open.
     pub fn close(&self, id: ConnectId, ended_by: SocketEndedBy) {
-        if let Some(connection) = self.find(id) {
-            connection.outbox.close(ended_by);
-        }
+        self.update(|table| table.close(id, ended_by));
     }
 
     /// The details of a connection that the session does not track, for admin queries.
     pub fn connection_details(&self, id: ConnectId) -> TransportInfo {
-        let Some(connection) = self.find(id) else {
-            return TransportInfo::default();
-        };
-        let now = Clock::now();
-        let idle_ms = now.monotonic.since(connection.active_at.get()).as_millis() as u64;
+        let (now, client) = (Clock::now(), self.grpc_client(id));
+        let idle = self.table().active_at(id).map(|at| now.monotonic.since(at));
         TransportInfo {
-            last_received_ms: Some(now.wall_ms.saturating_sub(idle_ms)),
-            client_info: connection.client_info.borrow().clone(),
+            last_received_ms: idle.map(|it| now.wall_ms.saturating_sub(it.as_millis() as u64)),
+            client_info: client
+                .map(|it| it.client_info.borrow().clone())
+                .unwrap_or_default(),
             ..TransportInfo::default()
         }
     }
 
     /// The number of open connections.
     pub fn connections(&self) -> usize {
-        self.connections.borrow().len()
+        self.table().connection_count()
     }
 
     /// The ids of the connections on this core.
     pub fn open_connections(&self) -> Vec<ConnectId> {
-        let connections = self.connections.borrow();
-        connections.iter().map(|(_, it)| it.id).collect()
+        self.table().connection_ids().collect()
     }
 
     /// The number of malformed or refused requests.
     pub fn refused(&self) -> u64 {
         self.refused_count.get()
-    }
-
-    /// Queues an event of a connection and wakes the worker.
-    pub(crate) fn queue_event(&self, connection: &Rc<GatewayConnection>, event: GatewayEvent) {
-        if connection.push_event(event) {
-            self.schedule(Rc::clone(connection));
-        }
-        self.wake_handle.wake_if_asleep();
-    }
-
-    pub(crate) fn schedule(&self, connection: Rc<GatewayConnection>) {
-        // Bounded by the connections: each is queued at most once.
-        self.ready.borrow_mut().push_back(connection);
-    }
-
-    /// Takes the connections that have queued events.
-    pub fn take_ready(&self) -> VecDeque<Rc<GatewayConnection>> {
-        self.ready.take()
-    }
-
-    /// Passes a connection's events to `handle` in order, until `handle` returns one for lack of
-    /// credit.
-    pub fn drain_events(
-        &self,
-        connection: &Rc<GatewayConnection>,
-        mut handle: impl FnMut(GatewayEvent) -> Result<(), GatewayEvent>,
-    ) {
-        for _ in 0..EVENTS_PER_TURN {
-            let Some(event) = connection.pop_event() else {
-                return;
-            };
-            let is_closed = matches!(event, GatewayEvent::Closed(_));
-            if let Err(event) = handle(event) {
-                // The connection stays marked as scheduled. The session resumes it when there is
-                // credit.
-                return connection.put_back(event);
-            }
-            if is_closed {
-                connection.end();
-                let slot = connection.id.slot - ConnectId::FIRST_GATEWAY_SLOT;
-                self.connections.borrow_mut().remove(slot as usize);
-                return;
-            }
-        }
-        self.schedule(Rc::clone(connection));
-    }
-
-    /// Takes a push from the session and delivers it to the connection's watcher. If there is no
-    /// watcher, returns the push for the front end to send.
-    pub(crate) fn take_push(
-        &self,
-        connection: &Rc<GatewayConnection>,
-        number: u32,
-        session: &mut Session,
-    ) -> Option<PushContent> {
-        if !connection.outbox.has_room_for_response() {
-            session.on_blocked(connection.id, number);
-            return None;
-        }
-        let push = session.push_content(connection.id, number)?;
-        let Some(sink) = &*connection.list_sink.borrow() else {
-            return Some(push);
-        };
-        let json = match push.key.projection {
-            Projection::Json => push.body,
-            // A client that may not subscribe receives an empty list.
-            _ => json::encode(&push.key.data_info_id, push.version, std::iter::empty()).into(),
-        };
-        let is_acknowledged = sink.on_list(ListUpdate {
-            number,
-            version: push.version,
-            json,
-            register_ids: push.register_ids,
-        });
-        if is_acknowledged {
-            self.acknowledge(connection, number);
-        }
-        None
-    }
-
-    /// Marks a push as sent and acknowledged, when no acknowledgement from the client will come.
-    pub(crate) fn acknowledge(&self, connection: &Rc<GatewayConnection>, number: u32) {
-        self.queue_event(connection, GatewayEvent::Sent(number));
-        let is_accepted = true;
-        self.queue_event(
-            connection,
-            GatewayEvent::Acknowledged {
-                number,
-                is_accepted,
-            },
-        );
-    }
-
-    /// Sends `probe` to idle clients, and cuts those that do not answer, do not read, or have
-    /// ignored a redirect.
-    pub(crate) fn check_liveness(&self, now: Instant, probe: fn() -> GrpcMessage) {
-        for (_, connection) in &*self.connections.borrow() {
-            if connection.list_sink.borrow().is_some() || !connection.notices_close.get() {
-                // A connectionless client sends nothing. It lives until its owner, such as a lease
-                // or an HTTP response, ends it.
-                connection.mark_active(now);
-            }
-            if connection.outbox.stalled_for() > limits::WRITE_STALL_MAX {
-                connection
-                    .outbox
-                    .close(SocketEndedBy::Us(CloseReason::Stalled));
-            }
-            if connection
-                .redirect_deadline
-                .get()
-                .is_some_and(|at| at <= now)
-            {
-                connection
-                    .outbox
-                    .close(SocketEndedBy::Us(CloseReason::Drain));
-            }
-            match connection.probed_at.get() {
-                Some(at) if now.since(at) >= limits::NACOS_PROBE_TIMEOUT => {
-                    connection.outbox.close(SocketEndedBy::Silent);
-                }
-                None if now.since(connection.active_at.get()) >= limits::NACOS_IDLE_TIMEOUT => {
-                    connection.probed_at.set(Some(now));
-                    connection.outbox.send(probe(), None);
-                }
-                _ => {}
-            }
-        }
-    }
-
-    /// Restarts all idle timers after a stall, during which this core could not read from its
-    /// clients.
-    pub(crate) fn on_stall(&self, now: Instant) {
-        self.stalled_at.set(Some(now));
-        for (_, connection) in &*self.connections.borrow() {
-            connection.mark_active(now);
-        }
     }
 }

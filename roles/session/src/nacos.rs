@@ -8,7 +8,6 @@
 //! Clients that use HTTP hold no connection, and any core may get any of their requests. Their
 //! instances are leases or stored instances of the gateway.
 
-mod batches;
 mod config;
 mod grpc_calls;
 mod home;
@@ -23,7 +22,6 @@ mod route_table;
 mod router;
 mod services;
 mod setup;
-mod subscriptions;
 mod tools;
 mod versions;
 
@@ -36,26 +34,21 @@ use bytes::Bytes;
 use rollcall_base::runtime::messages::ClusterTopology;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal};
-use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::{MetaState, time_scale};
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::nacos::config::response::notification_number;
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMessage};
-use rollcall_core::protocol::nacos::{GrpcMessage, NacosService, datagram, response, service_info};
+use rollcall_core::protocol::nacos::{InstanceFilter, NacosService, response};
 use rollcall_core::query::ClientInfo;
-use rollcall_core::query::topic::Projection;
-use rollcall_core::session::Session;
-use rollcall_core::session::pushes::PushContent;
 use rollcall_core::stats::Stats;
-use rollcall_io::clock::Clock;
 use rollcall_io::grpc::{self, GrpcSendQueue, GrpcServer};
 use rollcall_io::http::Http2Connection;
 use rollcall_io::net::{CloseReason, NetOptions, SocketEndedBy, TransportKind};
 use rollcall_io::tls::PeerCertificate;
 
-use crate::gateway::{Gateway, GatewayConnection, GatewayEvent};
+use crate::gateway::{Gateway, GrpcClient};
 use polls::Pollers;
 
 pub(crate) use config::body_bytes_max;
@@ -78,8 +71,6 @@ pub struct Nacos {
     server: RefCell<Option<GrpcServer<Self>>>,
     pollers: Pollers,
     config_queries: config::QueryCache,
-    /// The instances of batch registrations that the session has yet to answer.
-    batched_instances: Cell<usize>,
 }
 
 impl Nacos {
@@ -98,7 +89,6 @@ impl Nacos {
             server: RefCell::default(),
             pollers: Pollers::default(),
             config_queries: config::QueryCache::default(),
-            batched_instances: Cell::default(),
         }
     }
 
@@ -167,14 +157,14 @@ impl Nacos {
     /// Asks a client to reconnect to `host:port`. A client that ignores this is disconnected
     /// shortly afterwards.
     pub fn redirect(&self, id: ConnectId, to: &str) {
-        let (Some(connection), Some((host, port))) = (self.gateway.find(id), to.rsplit_once(':'))
+        let (Some(connection), Some((host, port))) =
+            (self.gateway.grpc_client(id), to.rsplit_once(':'))
         else {
             return self
                 .gateway
                 .close(id, SocketEndedBy::Us(CloseReason::Drain));
         };
-        let leaves_by = Clock::monotonic() + limits::NACOS_PROBE_TIMEOUT;
-        connection.redirect_deadline.set(Some(leaves_by));
+        self.gateway.update(|table| table.on_redirected(id));
         connection.outbox.send(response::reset(host, port), None);
     }
 
@@ -199,51 +189,13 @@ impl Nacos {
         }
     }
 
-    /// Completes the calls that wait for this list. Also sends it to the client, unless all of them
-    /// were one-time queries.
-    pub(crate) fn push(
-        &self,
-        connection: &Rc<GatewayConnection>,
-        number: u32,
-        push: PushContent,
-        session: &mut Session,
-    ) {
-        let service = match push.key.projection {
-            Projection::Instances(_) => push.body.clone(),
-            // A client that may not subscribe receives an empty list in the Nacos format.
-            _ => {
-                let time = time_scale::current(session.settings()).ref_time(push.version);
-                service_info::encode_empty(&push.key.data_info_id, time).into()
-            }
-        };
-        // An empty body stands for a list that is too large to send.
-        if !connection.deliver_list(Clock::monotonic(), &push, &service) || service.is_empty() {
-            return self.gateway.acknowledge(connection, number);
-        }
-        if !connection.outbox.has_room() {
-            return session.on_blocked(connection.id, number);
-        }
-        let Some(datagrams) = connection.datagrams.borrow().clone() else {
-            let message = response::notify(number, service);
-            return connection.outbox.send(message, Some(number));
-        };
-        let message = datagram::encode_push(number, &service_info::standalone(&service));
-        if message.is_some_and(|message| datagrams.send(&message).is_ok()) {
-            self.gateway
-                .queue_event(connection, GatewayEvent::Sent(number));
-        } else {
-            // The client polls again soon.
-            self.gateway.acknowledge(connection, number);
-        }
-    }
-
-    /// Checks gRPC timeouts, expires polls, and repeats pushes and notifications.
+    /// Checks gRPC timeouts, forgets ended pollers, and repeats notifications.
     pub(crate) fn sweep(self: &Rc<Self>, now: Instant) {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.expire_calls(now);
         }
-        self.expire_pollers(now);
-        self.gateway.repeat_pushes(now);
+        self.forget_ended_pollers();
+        self.gateway.close_stalled();
         self.gateway.retry_config_notifications(now);
         self.config_queries.clear();
     }
@@ -259,6 +211,19 @@ impl Nacos {
         service.data_info_id(&mut self.gateway.names.borrow_mut())
     }
 
+    fn instance_filter(
+        &self,
+        clusters: &str,
+        only_healthy: bool,
+        is_grouped: bool,
+    ) -> InstanceFilter {
+        InstanceFilter {
+            clusters: self.gateway.names.borrow_mut().intern(clusters),
+            only_healthy,
+            is_grouped,
+        }
+    }
+
     fn authorize(
         &self,
         caller: &Caller,
@@ -271,32 +236,30 @@ impl Nacos {
 }
 
 impl grpc::GrpcService for Nacos {
-    type Connection = GatewayConnection;
+    type Connection = GrpcClient;
 
     fn opened(
         &self,
         peer: SocketAddr,
         local: SocketAddr,
         line: Rc<GrpcSendQueue>,
-    ) -> Rc<GatewayConnection> {
-        self.gateway.opened(peer, local, Some(line))
+    ) -> Rc<GrpcClient> {
+        self.gateway.open_grpc(peer, local, line)
     }
 
-    fn on_certificate(&self, connection: &GatewayConnection, certificate: &PeerCertificate) {
+    fn on_certificate(&self, connection: &GrpcClient, certificate: &PeerCertificate) {
         self.gateway.on_certificate(connection, certificate);
     }
 
-    async fn answer(
-        self: Rc<Self>,
-        connection: Rc<GatewayConnection>,
-        message: Bytes,
-    ) -> GrpcMessage {
-        connection.mark_active(Clock::monotonic());
-        self.on_call(&connection, &message).await
+    fn on_request(self: &Rc<Self>, connection: &Rc<GrpcClient>, call: u32, message: Bytes) {
+        self.gateway
+            .update(|table| table.mark_active(connection.id));
+        self.on_call(connection, call, &message);
     }
 
-    fn on_stream_message(&self, connection: &GatewayConnection, message: &[u8]) {
-        connection.mark_active(Clock::monotonic());
+    fn on_stream_message(&self, connection: &GrpcClient, message: &[u8]) {
+        self.gateway
+            .update(|table| table.mark_active(connection.id));
         let decoded = NacosStreamMessage::decode(message);
         match decoded {
             Ok(NacosStreamMessage::Setup {
@@ -314,10 +277,11 @@ impl grpc::GrpcService for Nacos {
                 let client_info = ClientInfo {
                     labels: labels.collect(),
                     client_version: Some(names.intern(&client_version)),
-                    connection: Some(connection.name.as_str().into()),
+                    connection: Some(self.gateway.table().name_of(connection.id).into()),
                 };
                 connection.client_info.replace(client_info);
-                connection.app.replace(names.intern(&app));
+                self.gateway
+                    .update_untimed(|table| table.set_app(connection.id, &app));
                 if wants_abilities {
                     connection.outbox.send(response::abilities(), None);
                 }
@@ -328,16 +292,10 @@ impl grpc::GrpcService for Nacos {
             }) => {
                 if let Some(number) = notification_number(&request_id).filter(|_| is_accepted) {
                     self.gateway.on_config_acknowledged(connection.id, number);
-                } else if let (Ok(number), Some(connection)) =
-                    (request_id.parse(), self.gateway.find(connection.id))
-                {
-                    self.gateway.queue_event(
-                        &connection,
-                        GatewayEvent::Acknowledged {
-                            number,
-                            is_accepted,
-                        },
-                    );
+                } else if let Ok(number) = request_id.parse() {
+                    self.gateway.update_untimed(|table| {
+                        table.on_acknowledged(connection.id, number, is_accepted)
+                    });
                 }
             }
             Err(error) => {
@@ -351,28 +309,25 @@ impl grpc::GrpcService for Nacos {
         }
     }
 
-    fn on_refused(&self, connection: &GatewayConnection, refusal: &Refusal) {
+    fn on_refused(&self, connection: &GrpcClient, refusal: &Refusal) {
         self.gateway
             .refuse(Protocol::NacosGrpc, connection.peer, refusal);
     }
 
-    fn sent(&self, connection: &GatewayConnection, number: u32) {
-        if let Some(connection) = self.gateway.find(connection.id) {
-            self.gateway
-                .queue_event(&connection, GatewayEvent::Sent(number));
-        }
+    fn sent(&self, connection: &GrpcClient, number: u32) {
+        self.gateway
+            .update_untimed(|table| table.on_sent(connection.id, number));
     }
 
-    fn on_writable(&self, connection: &GatewayConnection) {
+    fn on_writable(&self, connection: &GrpcClient) {
         self.gateway.resume_config_notifications(connection);
-        if let Some(connection) = self.gateway.find(connection.id) {
-            self.gateway
-                .queue_event(&connection, GatewayEvent::Writable);
-        }
+        self.gateway
+            .update_untimed(|table| table.on_writable(connection.id));
     }
 
-    fn closed(&self, connection: &GatewayConnection, ended_by: SocketEndedBy) {
+    fn closed(&self, connection: &GrpcClient, ended_by: SocketEndedBy) {
         self.gateway.close_config_listener(connection.id);
-        self.gateway.on_closed(connection, ended_by);
+        self.gateway
+            .update(|table| table.on_closed(connection.id, ended_by));
     }
 }

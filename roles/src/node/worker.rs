@@ -370,6 +370,12 @@ impl Worker {
 
     /// Writes responses and pushes to the send buffers of their connections.
     fn send_to_clients(&mut self) {
+        if !self.handler.engine.output.barriers.is_empty() {
+            self.frontends
+                .apis
+                .gateway
+                .take_barriers(&mut self.handler.engine);
+        }
         // Taken out because writing a push needs the session, which the engine also owns.
         let mut effects = std::mem::take(&mut self.handler.engine.output.clients);
         self.handler.tracer.on_effects(&effects);
@@ -385,7 +391,8 @@ impl Worker {
             if effect.connect_id().is_gateway() {
                 self.frontends
                     .apis
-                    .apply_effect(effect, self.handler.engine.session());
+                    .gateway
+                    .apply_effect(effect, &mut self.handler.engine);
             } else {
                 self.handler.perform(effect, &mut self.frontends.bolt);
             }

@@ -72,7 +72,7 @@ fn is_request_valid(message: &ToData) -> bool {
             let successor = removal.successor.as_deref();
             successor.is_none_or(|it| is_claim_on(data_info_id, register_id, it))
         }
-        ToData::Interest { .. } | ToData::NoInterest { .. } => true,
+        ToData::Interest { .. } | ToData::NoInterest { .. } | ToData::Version { .. } => true,
     }
 }
 

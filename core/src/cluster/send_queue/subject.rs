@@ -36,9 +36,12 @@ impl Subject {
                 register_id,
                 ..
             }) => Self::Registration(data_info_id.clone(), register_id.clone()),
+            PeerPayload::ToData(ToData::Version { .. })
+            | PeerPayload::ToSession(ToSession::Deregistered { .. } | ToSession::Version { .. }) => {
+                return None;
+            }
             PeerPayload::ToData(request) => Self::Interest(request.data_info_id().clone()),
             PeerPayload::ToSession(ToSession::Done { token, .. }) => Self::Done(slot, *token),
-            PeerPayload::ToSession(ToSession::Deregistered { .. }) => return None,
             PeerPayload::ToSession(list) => Self::List(list.data_info_id()?.clone()),
             PeerPayload::ToReplica(_) => Self::Replication(slot),
             PeerPayload::ReplicaAck { .. } => Self::ReplicaAck(slot),

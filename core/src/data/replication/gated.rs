@@ -61,8 +61,9 @@ fn shows_absence(message: &ToSession) -> bool {
             let mut changes = changes.iter();
             changes.any(|it| matches!(it, DatumChange::Removed(_)))
         }
-        ToSession::Done { .. } | ToSession::Unchanged { .. } | ToSession::Deregistered { .. } => {
-            false
-        }
+        ToSession::Done { .. }
+        | ToSession::Unchanged { .. }
+        | ToSession::Deregistered { .. }
+        | ToSession::Version { .. } => false,
     }
 }

@@ -63,7 +63,12 @@ impl<'a> TakeoverHandler<'a> {
         };
         let is_admitted = match (&owned.phase, &input) {
             (OwnerPhase::Complete, _)
-            | (_, SessionInput::Request(ToData::Interest { .. } | ToData::NoInterest { .. }))
+            | (
+                _,
+                SessionInput::Request(
+                    ToData::Interest { .. } | ToData::NoInterest { .. } | ToData::Version { .. },
+                ),
+            )
             | (OwnerPhase::Resyncing { .. }, SessionInput::Resync(_)) => true,
             (OwnerPhase::Resyncing { .. }, SessionInput::Digest(_)) => owned.was_first_replica,
             (OwnerPhase::Resyncing { .. } | OwnerPhase::Following { .. }, _) => false,

@@ -91,7 +91,9 @@ fn request_of(message: &ToSession) -> Option<Request> {
         ToSession::Snapshot { data_info_id, .. } | ToSession::Unchanged { data_info_id, .. } => {
             Some(Request::Interest(data_info_id.clone()))
         }
-        ToSession::Notice { .. } | ToSession::Deregistered { .. } => None,
+        ToSession::Notice { .. } | ToSession::Deregistered { .. } | ToSession::Version { .. } => {
+            None
+        }
     }
 }
 

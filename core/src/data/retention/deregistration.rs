@@ -43,7 +43,8 @@ impl Deregistration {
     ) {
         let datum = writer.state.datums.get(&self.service).into_iter();
         let claims = datum.flat_map(|it| it.claims_to(&self.id));
-        let older = claims.filter(|it| it.precedence <= self.precedence);
+        let is_unclaimed = self.precedence == Precedence::UNCLAIMED;
+        let older = claims.filter(|it| is_unclaimed || it.precedence <= self.precedence);
         for (holder, precedence) in Vec::from_iter(older.map(|it| (it.holder, it.precedence))) {
             let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
             if let Some(session) = writer.topology.session_of(holder, sender) {

@@ -99,6 +99,15 @@ pub enum LeaseEffect {
 }
 
 impl LeaseEffect {
+    /// Whether it answers a client, or another core or node.
+    pub fn is_response(&self) -> bool {
+        match self {
+            Self::Reply(..) => true,
+            Self::ToCore(_, message) | Self::ToNode(_, message) => message.subject().is_none(),
+            _ => false,
+        }
+    }
+
     /// Sends the response to a call back to where it came from.
     pub(super) fn respond(me: NodeId, call: CallId, content: LeaseContent) -> Self {
         let message = Box::new(LeaseMessage { call, content });

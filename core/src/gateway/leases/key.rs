@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::gateway::Caller;
 use crate::gateway::homes::LeaseSubject;
 use crate::model::names::{DataInfoId, OwnerTag, RegisterId};
 use crate::protocol::json;
 
-use super::request::LeaseRequest;
+use super::request::{LeaseAction, LeaseRequest};
 
 /// One owner's subject. Its leases are published on one virtual connection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -34,6 +35,11 @@ impl LeaseKey {
             service: request.service.clone(),
             cluster: Arc::clone(&request.cluster),
         }
+    }
+
+    /// The lease that a request names, if it is a deregistration.
+    pub fn ended_by(request: &LeaseRequest, caller: &Caller) -> Option<Self> {
+        (request.action == LeaseAction::End).then(|| Self::new(request, caller.owner_tag()))
     }
 
     /// The client whose connection publishes the lease.

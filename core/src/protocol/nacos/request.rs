@@ -44,6 +44,8 @@ pub enum NacosRequest {
         service: NacosService,
         /// All of the client's instances of it.
         instances: Vec<Instance>,
+        /// The instance that a deregistration names.
+        removed: Option<Box<Instance>>,
         /// The request's `type` field, echoed in the response.
         operation: String,
         /// Whether this is a batch request, which has its own response type.
@@ -228,6 +230,7 @@ impl NacosRequest {
                     instance.map(|it| it.ok_or(NacosRequestError::InvalidField("instance")));
                 Self::Publish {
                     instances: instance.transpose()?.into_iter().collect(),
+                    removed: fields.instance.take().map(Box::new),
                     service: fields.service()?,
                     operation,
                     is_batch: false,
@@ -259,6 +262,7 @@ impl NacosRequest {
                     .0,
                 service: fields.service()?,
                 operation,
+                removed: None,
                 is_batch: true,
             },
             "SubscribeServiceRequest" => Self::Subscribe {

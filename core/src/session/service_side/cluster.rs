@@ -265,6 +265,12 @@ impl SessionClusterHandler<'_> {
         self.send(slot, PeerPayload::ToData(message));
     }
 
+    /// Whether the owner of a service understands the messages of a link protocol.
+    pub(super) fn owner_supports(&self, id: &DataInfoId, protocol: u8) -> bool {
+        let owner = self.cluster.owner_of(id);
+        owner == self.context.identity.me.node || self.context.protocols.supports(owner, protocol)
+    }
+
     /// Records a request for a list. Returns false if the same request is under way.
     fn may_ask(&mut self, id: &DataInfoId, have: DatumVersion) -> bool {
         let viewed = self.interests.version(id).unwrap_or(DatumVersion::UNKNOWN);

@@ -130,7 +130,7 @@ impl DegradedMode {
             ToData::Interest { .. } => {
                 self.schedule(id);
             }
-            ToData::NoInterest { .. } => {}
+            ToData::NoInterest { .. } | ToData::Version { .. } => {}
         }
     }
 

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::cluster::exchange::ToData;
+use crate::cluster::exchange::{Denial, ToData, Token};
 use crate::gateway::Revocation;
+use crate::history::Cause;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
@@ -94,6 +95,34 @@ impl ServiceHandler<'_> {
             let overrides = &mut self.side.overrides;
             overrides.on_deregistered(&service, &id, publisher.as_deref());
         }
+        self.perform_registration_actions();
+    }
+
+    pub(super) fn on_withdraw(
+        &mut self,
+        origin: RequestOrigin,
+        service: DataInfoId,
+        id: RegisterId,
+        cause: Cause,
+    ) {
+        let (pending, holder) = (
+            PendingResponse::new(origin, id, 0),
+            self.context.holder(origin.connect_id),
+        );
+        let actions = &mut self.side.registration_actions;
+        self.side
+            .registrations
+            .withdraw(pending, service, holder, cause, actions);
+        self.perform_registration_actions();
+    }
+
+    #[inline]
+    pub(super) fn on_done(&mut self, token: Token, refused: Option<Denial>) {
+        if self.side.reads.is_used() {
+            self.note_confirmed(token);
+        }
+        let actions = &mut self.side.registration_actions;
+        self.side.registrations.on_done(token, refused, actions);
         self.perform_registration_actions();
     }
 

@@ -88,6 +88,14 @@ impl Refreshes {
         self.services.is_empty()
     }
 
+    /// The version that lacks a recent change.
+    pub(super) fn outdated(&self, now: Instant, service: &DataInfoId) -> Option<DatumVersion> {
+        let refresh = self.services.get(service)?;
+        let is_recent =
+            refresh.is_changed || now < refresh.merges_until + limits::READ_BARRIER_TIMEOUT;
+        refresh.outdated.filter(|_| is_recent)
+    }
+
     pub(super) fn contains(&self, service: &DataInfoId) -> bool {
         self.services.contains_key(service)
     }

@@ -9,14 +9,16 @@
 
 mod checks;
 mod ending;
+mod graces;
 mod ledger;
 mod pending;
 mod resends;
 mod revocation;
 mod service;
 mod unconfirmed;
+mod withdrawals;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +37,7 @@ use crate::session::core_message::{ClosedBy, CountChange};
 use crate::session::options::SessionOptions;
 use crate::session::refusal::RefusalReason;
 use ending::ClaimEnding;
+use graces::Graces;
 use ledger::{ClaimLedger, ClaimOutcome, WithdrawnClaim};
 pub(super) use ledger::{PREFETCH_BATCH, PrefetchTarget};
 pub(super) use pending::{PendingResponse, RegistrationAction};
@@ -46,18 +49,11 @@ use unconfirmed::{ChangeKind, UnconfirmedChange, UnconfirmedChanges};
 pub(super) struct SessionRegistrations {
     ledger: ClaimLedger,
     changes: UnconfirmedChanges,
-    /// The connections that the server closed, by the end of their grace period.
-    graces: VecDeque<(Instant, ConnectId)>,
-    /// The node is shutting down. Its clients move to other nodes, so their publishers stay.
-    is_draining: bool,
-    /// The closed connections whose publishers stay for that reason. Bounded by the stored publishers.
-    drained: BTreeSet<ConnectId>,
+    graces: Graces,
     /// An owner has confirmed a change since the timers last ran.
     has_confirmed: bool,
     /// Owners count as making progress until this time.
     busy_until: Instant,
-    /// How long publishers stay after the server closes their connection.
-    grace_period: Duration,
     /// The number of renewed leases that a check has found missing from their list.
     pub(super) unlisted_leases: u64,
 }
@@ -67,12 +63,9 @@ impl SessionRegistrations {
         Self {
             ledger: ClaimLedger::new(seed, options.memory.share()),
             changes: UnconfirmedChanges::default(),
-            graces: VecDeque::new(),
-            is_draining: false,
-            drained: BTreeSet::new(),
+            graces: Graces::new(options.grace_period),
             has_confirmed: false,
             busy_until: Instant::default(),
-            grace_period: options.grace_period,
             unlisted_leases: 0,
         }
     }
@@ -161,9 +154,9 @@ impl SessionRegistrations {
 
     /// The number of publishers in a grace period.
     pub(super) fn in_grace(&self) -> usize {
-        let closed = self.graces.iter();
+        let closed = self.graces.running();
         closed
-            .map(|&(_, connect_id)| self.ledger.claim_count(connect_id))
+            .map(|connect_id| self.ledger.claim_count(connect_id))
             .sum()
     }
 
@@ -425,71 +418,18 @@ impl SessionRegistrations {
         closed_by: ClosedBy,
         actions: &mut Vec<RegistrationAction>,
     ) {
+        let is_draining = self.graces.is_draining();
         match closed_by {
-            _ if self.is_draining => {
-                let has_claims = self.ledger.claim_count(connect_id) > 0;
-                self.drained.extend(has_claims.then_some(connect_id));
+            ClosedBy::Client if !is_draining => {
+                self.remove_all_of(connect_id, ClaimEnding::CLOSED, actions)
             }
-            ClosedBy::Client => self.remove_all_of(connect_id, ClaimEnding::CLOSED, actions),
-            ClosedBy::IdleTimeout => self.remove_all_of(connect_id, ClaimEnding::SILENT, actions),
-            ClosedBy::Server | ClosedBy::Redirect if self.ledger.claim_count(connect_id) == 0 => {}
+            ClosedBy::IdleTimeout if !is_draining => {
+                self.remove_all_of(connect_id, ClaimEnding::SILENT, actions)
+            }
             // All its claims stay, because it is not certain which of a client's connections is the
             // newer.
-            // Bounded by the stored publishers: only a connection that has some gets a grace
-            // period.
-            ClosedBy::Server | ClosedBy::Redirect => {
-                let grace = if connect_id.is_gateway() {
-                    self.grace_period.max(limits::NACOS_GRACE_MIN)
-                } else {
-                    self.grace_period
-                };
-                let ends_at = now + grace;
-                let position = self.graces.partition_point(|&(at, _)| at <= ends_at);
-                self.graces.insert(position, (ends_at, connect_id));
-            }
-        }
-    }
-
-    /// Withdraws one connection's claim on an id. A claim of another connection takes over in the
-    /// same change.
-    pub(super) fn withdraw(
-        &mut self,
-        mut pending: PendingResponse,
-        data_info_id: DataInfoId,
-        cause: Cause,
-        actions: &mut Vec<RegistrationAction>,
-    ) {
-        let connect_id = pending.origin.connect_id;
-        let register_id = pending.register_id.clone();
-        let claims = self.ledger.claim_count(connect_id);
-        self.ledger
-            .unindex_claim(connect_id, &data_info_id, &register_id);
-        if self.ledger.claim_count(connect_id) < claims {
-            pending.count_change = CountChange::Removed;
-        }
-        actions.push(pending.accepted());
-        self.remove_claim(connect_id, data_info_id, register_id, cause.into(), actions);
-    }
-
-    /// Removes the claims of closed connections on an id, up to this precedence.
-    pub(super) fn end_graces(
-        &mut self,
-        service: &DataInfoId,
-        id: &RegisterId,
-        through: Precedence,
-        actions: &mut Vec<RegistrationAction>,
-    ) {
-        let is_closed = |connection: &ConnectId| {
-            self.drained.contains(connection) || self.graces.iter().any(|(_, it)| it == connection)
-        };
-        let claims = self.ledger.find(service, id).into_iter();
-        let older = claims
-            .flat_map(|it| it.claims())
-            .filter(|it| it.precedence <= through);
-        for connection in Vec::from_iter(older.map(|it| it.holder.connect_id).filter(is_closed)) {
-            self.ledger.unindex_claim(connection, service, id);
-            let ending = Cause::Deregistered.into();
-            self.remove_claim(connection, service.clone(), id.clone(), ending, actions);
+            _ if self.ledger.claim_count(connect_id) > 0 => self.graces.begin(now, connect_id),
+            _ => {}
         }
     }
 
@@ -499,17 +439,16 @@ impl SessionRegistrations {
         clients: &ClientSelector,
         actions: &mut Vec<RegistrationAction>,
     ) {
-        let closed = self.graces.iter().map(|&(_, connect_id)| connect_id);
-        for connect_id in closed.collect::<Vec<_>>() {
+        for connect_id in Vec::from_iter(self.graces.running()) {
             self.drop_publishers(connect_id, clients, actions);
         }
     }
 
     /// Counts the publishers of these clients that are in a grace period.
     pub(super) fn in_grace_of(&self, clients: &ClientSelector) -> usize {
-        let closed = self.graces.iter();
+        let closed = self.graces.running();
         closed
-            .map(|&(_, connect_id)| self.ledger.claims_for(connect_id, clients).count())
+            .map(|connect_id| self.ledger.claims_for(connect_id, clients).count())
             .sum()
     }
 
@@ -530,6 +469,12 @@ impl SessionRegistrations {
             self.remove_claim(connect_id, data_info_id, register_id, ending, actions);
         }
         count
+    }
+
+    /// The service of a change, unless that is only the check of a lease.
+    pub(super) fn awaited_service(&mut self, token: Token) -> Option<&DataInfoId> {
+        let change = self.changes.find(token)?;
+        (!change.is_check || change.pending.is_some()).then_some(&change.data_info_id)
     }
 
     pub(super) fn is_unconfirmed(&self, token: Token) -> bool {
@@ -555,8 +500,7 @@ impl SessionRegistrations {
 
     /// Stops removing the publishers of closed connections, because the node is shutting down.
     pub(super) fn drain(&mut self) {
-        self.is_draining = true;
-        self.drained.extend(self.graces.drain(..).map(|(_, it)| it));
+        self.graces.drain();
     }
 
     /// Removes all claims of a connection, active or not.
@@ -571,7 +515,7 @@ impl SessionRegistrations {
         }
     }
 
-    /// Removes a connection's claim, and notifies the owner if it was the active one.
+    /// Removes a connection's claim, and notifies the owner if it was the active one. Returns that change.
     fn remove_claim(
         &mut self,
         connect_id: ConnectId,
@@ -579,34 +523,29 @@ impl SessionRegistrations {
         register_id: RegisterId,
         ending: ClaimEnding,
         actions: &mut Vec<RegistrationAction>,
-    ) {
-        let withdrawn = self
-            .ledger
-            .withdraw(connect_id, &data_info_id, &register_id);
-        if let Some(WithdrawnClaim {
+    ) -> Option<Token> {
+        let WithdrawnClaim {
             holder,
             precedence,
             successor,
-        }) = withdrawn
-        {
-            actions.extend(ending.explain(&data_info_id, &register_id));
-            let removal = Removal {
-                holder,
-                precedence: ending.tombstone(precedence),
-                may_return: ending.may_return,
-                successor,
-            };
-            let token = self.changes.next_token();
-            self.send_removal(data_info_id, register_id, removal, None, actions);
-            if let Some(change) = self.changes.find(token) {
-                change.ending = Some(ending);
-            }
-        }
+        } = self
+            .ledger
+            .withdraw(connect_id, &data_info_id, &register_id)?;
+        actions.extend(ending.explain(&data_info_id, &register_id));
+        let removal = Removal {
+            holder,
+            precedence: ending.tombstone(precedence),
+            may_return: ending.may_return,
+            successor,
+        };
+        let token = self.changes.next_token();
+        self.send_removal(data_info_id, register_id, removal, None, actions);
+        self.changes.find(token)?.ending = Some(ending);
+        Some(token)
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        let grace = self.graces.front().map(|&(at, _)| at);
-        [self.changes.next_timeout(), grace]
+        [self.changes.next_timeout(), self.graces.next_timeout()]
             .into_iter()
             .flatten()
             .min()
@@ -629,10 +568,7 @@ impl SessionRegistrations {
         while let Some(token) = self.changes.pop_overdue(now) {
             self.on_overdue(now, token, &is_degraded, &resend_after, actions);
         }
-        while let Some(&(at, connect_id)) = self.graces.front()
-            && at <= now
-        {
-            self.graces.pop_front();
+        while let Some(connect_id) = self.graces.pop_expired(now) {
             self.remove_all_of(connect_id, Cause::GraceExpired.into(), actions);
         }
     }

@@ -23,6 +23,7 @@ use super::degraded::DegradedMode;
 use super::interests::{InterestAction, Interests};
 use super::overrides::HomeOverrides;
 use super::queries::ServiceQueries;
+use super::reads::Reads;
 use super::refreshes::Refreshes;
 use super::registrations::{RegistrationAction, SessionRegistrations};
 use super::{ServiceHandler, prefetch};
@@ -39,6 +40,7 @@ pub(in crate::session) struct ServiceSide {
     pub(super) arrivals: Arrivals,
     pub(super) overrides: HomeOverrides,
     pub(super) refreshes: Refreshes,
+    pub(super) reads: Reads,
     /// The credit of the watch requests handled and the responses delayed in this turn, by sending
     /// core.
     pub(super) credit_owed: Vec<u32>,
@@ -60,6 +62,7 @@ impl ServiceSide {
             arrivals: Arrivals::default(),
             overrides: HomeOverrides::default(),
             refreshes: Refreshes::default(),
+            reads: Reads::default(),
             credit_owed: vec![0; usize::from(cores)],
             empty_version: DatumVersion::UNKNOWN,
             registration_actions: Vec::new(),

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_channel::oneshot;
 use rollcall_core::cluster::link::PeerSilence;
 use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::cluster::slots::{SlotTable, StoredAmount};
@@ -64,8 +63,7 @@ pub struct NacosPoll {
     pub filter: InstanceFilter,
 }
 
-/// Takes a poll to the core that pushes to its client, and the list back. `reply` travels both
-/// ways, so that the waiting task is woken on its own core.
+/// Takes a poll to the core that pushes to its client, and the list back.
 #[derive(Debug)]
 pub enum PollMessage {
     /// A poll on its way to the core that answers it.
@@ -74,15 +72,15 @@ pub enum PollMessage {
         from: CoreId,
         /// What the client asks for.
         poll: NacosPoll,
-        /// Wakes the waiting task with the result.
-        reply: oneshot::Sender<Result<Bytes, Refusal>>,
+        /// Identifies the waiting task on its core.
+        ticket: usize,
     },
     /// The result on its way back.
     Response {
         /// The encoded list, or why it is refused.
         list: Result<Bytes, Refusal>,
-        /// Wakes the waiting task with the result.
-        reply: oneshot::Sender<Result<Bytes, Refusal>>,
+        /// Identifies the waiting task on its core.
+        ticket: usize,
     },
 }
 

@@ -14,7 +14,7 @@ use rollcall_io::http::RequestHead;
 use rollcall_io::tls::PeerCertificate;
 
 use super::Gateway;
-use super::connection::GatewayConnection;
+use super::GrpcClient;
 
 impl Gateway {
     /// Authenticates an HTTP request. The first valid credential counts: access token, user name and
@@ -87,11 +87,7 @@ impl Gateway {
     }
 
     /// Records the certificate of a gRPC connection.
-    pub(crate) fn on_certificate(
-        &self,
-        connection: &GatewayConnection,
-        certificate: &PeerCertificate,
-    ) {
+    pub(crate) fn on_certificate(&self, connection: &GrpcClient, certificate: &PeerCertificate) {
         let principal = Principal::certificate(&certificate.name);
         connection.identity.borrow_mut().switch_to(principal);
         let is_operator = is_operator_certificate(certificate);
@@ -102,7 +98,7 @@ impl Gateway {
     /// credential of another key.
     pub(crate) fn authenticate_call(
         &self,
-        connection: &GatewayConnection,
+        connection: &GrpcClient,
         presented: &PresentedCredentials,
     ) -> Caller {
         let (guard, peer) = (self.guard.borrow(), connection.peer);

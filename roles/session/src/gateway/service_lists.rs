@@ -16,6 +16,7 @@ use rollcall_base::runtime::messages::{ControlRequest, ControlResponse};
 use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind, check_service};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::nacos::NacosService;
 use rollcall_core::protocol::nacos::tools::ToolApi;
 use rollcall_io::executor::rt;
@@ -45,6 +46,15 @@ impl Default for ServiceScans {
 }
 
 impl Gateway {
+    /// Searches the cluster for DNS names that match no service exactly. Returns `None` unless
+    /// every node responds.
+    pub(crate) async fn search_names(&self, names: Vec<NameSearch>) -> Option<Vec<NameMatch>> {
+        match self.control.request(ControlRequest::Resolve(names)).await? {
+            ControlResponse::Resolve(found) => Some(found),
+            _ => None,
+        }
+    }
+
     /// Has the control executor answer a Nacos tool or Prometheus.
     pub(crate) async fn ask_catalog(
         &self,

@@ -1,4 +1,4 @@
-//! Drives the listing of persistent instances: publishes them on one virtual connection, and runs
+//! Drives the listing of persistent instances: passes their changes to the table, and runs
 //! their health probes. One core of a node does this, so that the limits on probes hold per node.
 
 use std::cell::{Cell, RefCell};
@@ -8,29 +8,25 @@ use std::sync::Arc;
 
 use rollcall_base::runtime::messages::{ClusterTopology, ControlRequest, ControlResponse};
 use rollcall_core::auth::AccessKey;
-use rollcall_core::gateway::Grant;
 use rollcall_core::gateway::probes::{ProbeNetworks, ProbePolicy, SkipReason};
 use rollcall_core::gateway::stored::{
-    Author, ListingEffect, Probe, StoredHomeCandidate, StoredHomes, StoredListing,
+    ListingEffect, Probe, StoredHomeCandidate, StoredHomes, StoredListing,
 };
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::MetaState;
-use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
+use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::log_limit::LogLimiter;
 use rollcall_io::tcp_client;
 
 use super::Gateway;
-use super::connection::{Endpoints, GatewayConnection};
 
 /// The persistent instances whose home is this node.
 pub struct StoredInstances {
     gateway: Rc<Gateway>,
     listing: RefCell<StoredListing>,
-    /// Opened on first use.
-    connection: RefCell<Option<Rc<GatewayConnection>>>,
     topology: RefCell<Option<Arc<ClusterTopology>>>,
     /// The nodes that this node cannot reach while it is isolated.
     unreachable: RefCell<Vec<NodeId>>,
@@ -54,7 +50,6 @@ impl StoredInstances {
         Rc::new(Self {
             gateway,
             listing: RefCell::default(),
-            connection: RefCell::default(),
             topology: RefCell::default(),
             unreachable: RefCell::default(),
             networks,
@@ -102,7 +97,7 @@ impl StoredInstances {
         }
     }
 
-    /// Opens no further connection, because the node is shutting down and others take over.
+    /// Runs no further round, because the node is shutting down and others take over.
     pub(crate) fn stop(&self) {
         self.is_stopping.set(true);
     }
@@ -162,73 +157,22 @@ impl StoredInstances {
     }
 
     fn perform_effects(self: &Rc<Self>) {
-        let connection = self.connection();
-        let effects = self.listing.borrow_mut().take_effects();
-        for effect in effects {
-            match (effect, &connection) {
-                (ListingEffect::Publish(grant, id, text, cause), Some(connection)) => {
-                    self.gateway.explain_publish(connection, &grant, &id, cause);
-                    self.publish(connection, grant, id, text);
+        let others = self
+            .gateway
+            .update(|table| table.publish_stored(&mut self.listing.borrow_mut()));
+        for effect in others {
+            match effect {
+                ListingEffect::Probe(probe) => rt::spawn(Rc::clone(self).probe(probe)),
+                ListingEffect::Skipped(service, address, reason) => {
+                    self.log_skipped(&service, address, reason)
                 }
-                (ListingEffect::Remove(grant, id, cause), Some(connection)) => {
-                    drop(self.gateway.remove(connection, &grant, &id, cause));
-                }
-                (ListingEffect::Probe(probe), _) => rt::spawn(Rc::clone(self).probe(probe)),
-                (ListingEffect::Skipped(service, address, reason), _) => {
-                    self.log_skipped(&service, address, reason);
-                }
-                (ListingEffect::HealthChanged(service, address, answers), _) => {
+                ListingEffect::HealthChanged(service, address, answers) => {
                     let service = service.data_id();
                     tracing::info!(target: "rollcall::nacos::persistent", %address, service, answers, "health of a persistent instance changed");
                 }
-                // The next connection publishes what is listed then.
-                (_, None) => {}
+                ListingEffect::Publish(..) | ListingEffect::Remove(..) => {}
             }
         }
-    }
-
-    /// The open connection. It can be closed like any client's; its successor publishes everything.
-    fn connection(&self) -> Option<Rc<GatewayConnection>> {
-        let mut connection = self.connection.borrow_mut();
-        connection.take_if(|it| it.outbox.is_closed());
-        let mut listing = self.listing.borrow_mut();
-        if connection.is_none() && !listing.is_empty() && !self.is_stopping.get() {
-            match self
-                .gateway
-                .open_connectionless(Endpoints::both(Author::ADDRESS))
-            {
-                Ok(opened) => {
-                    *connection = Some(opened);
-                    listing.republish();
-                }
-                Err(reason) if self.log_limiter.allow().is_some() => {
-                    tracing::warn!(target: "rollcall::nacos::persistent", reason, "cannot publish persistent instances");
-                }
-                Err(_) => {}
-            }
-        }
-        connection.clone()
-    }
-
-    fn publish(
-        self: &Rc<Self>,
-        connection: &Rc<GatewayConnection>,
-        grant: Grant,
-        id: RegisterId,
-        text: String,
-    ) {
-        let response = self.gateway.publish(connection, &grant, &id, &text);
-        let (stored, connection) = (Rc::clone(self), Rc::clone(connection));
-        rt::spawn(async move {
-            let gateway = &stored.gateway;
-            let confirmed = gateway.confirm_publish(&connection, &grant, &id, &text, response);
-            if let Err(error) = confirmed.await
-                && stored.log_limiter.allow().is_some()
-            {
-                let reason = error.to_string();
-                tracing::warn!(target: "rollcall::nacos::persistent", reason, text, "cannot publish a persistent instance");
-            }
-        });
     }
 
     async fn probe(self: Rc<Self>, probe: Probe) {

@@ -2,12 +2,18 @@
 //! executor carries them out.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use hyper::HeaderMap;
 use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, StoreRequest};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
+use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
+use rollcall_core::gateway_table::Reply;
+use rollcall_core::limits;
+use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_core::protocol::nacos::Instance;
+use rollcall_io::executor::rt;
 
 use super::Gateway;
 use super::control::no_response;
@@ -39,14 +45,67 @@ impl Gateway {
             caller.principal = None;
         }
         let client = caller.peer.ip();
+        let awaited = match &change {
+            StoredChange::Register(it) => Some((it.clone(), true)),
+            StoredChange::Deregister(it) => Some((it.clone(), false)),
+            _ => None,
+        };
+        let grant = self.authorize(&caller, Permission::Publish, &change.service());
         let request = ControlRequest::Store(Box::new(StoreRequest {
             caller,
             is_local,
             change,
         }));
         match self.control.write(client, request).await? {
-            ControlResponse::Store(stored) => stored,
-            _ => Err(no_response()),
+            ControlResponse::Store(stored) => stored?,
+            _ => return Err(no_response()),
+        }
+        if let (Ok(grant), Some((persistent, is_listed))) = (grant, awaited) {
+            let listed = self.await_listing(&grant, &persistent.instance, is_listed);
+            // The change is stored, so it takes effect even if this takes too long.
+            rt::timeout(limits::READ_BARRIER_TIMEOUT, listed).await;
+            let service = grant.service().clone();
+            self.call(|table, call| table.note_write(service, call, Reply::Done))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the owner has a stored change. The instance's home, which may be any node, sends it.
+    async fn await_listing(
+        &self,
+        grant: &Grant,
+        instance: &Instance,
+        is_listed: bool,
+    ) -> Option<()> {
+        let address = InstanceAddress::new(&instance.ip, instance.port)?;
+        // Probes decide the health.
+        let text_of = |it: Instance| {
+            Instance {
+                healthy: true,
+                ..it
+            }
+            .to_string()
+        };
+        let wanted = is_listed
+            .then(|| Instance::parse(&instance.to_string()))
+            .flatten()
+            .map(text_of);
+        let mut pause = Duration::from_millis(1);
+        loop {
+            let listed = self.instances_of(grant, Some(address.clone())).await.ok()?;
+            let own = listed.iter().filter(|it| {
+                !it.instance.ephemeral && it.register_id.owner_tag() == grant.owner_tag()
+            });
+            if own
+                .filter_map(|it| Instance::parse(&it.published))
+                .map(text_of)
+                .eq(wanted.clone())
+            {
+                return Some(());
+            }
+            rt::sleep(pause).await;
+            pause *= 2;
         }
     }
 }

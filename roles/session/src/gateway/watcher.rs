@@ -1,52 +1,70 @@
 //! A subscriber within the process. It receives lists as JSON, without a socket.
 
-use std::net::SocketAddr;
 use std::rc::Rc;
 
-use rollcall_core::gateway::{Grant, ListFormat};
-use rollcall_core::model::names::{DataInfoId, RegisterId};
+use rollcall_core::gateway::{Grant, Refusal};
+use rollcall_core::gateway_table::ClientKind;
+use rollcall_core::model::names::{ConnectId, DataInfoId, RegisterId};
 use rollcall_io::net::SocketEndedBy;
 
-use super::Gateway;
-use super::connection::{Endpoints, GatewayConnection};
-use super::list::ListSink;
+use super::{Call, Endpoints, Gateway, ListSink, Outlet};
 
-/// Subscribes to any number of services over one virtual connection, which ends on drop.
+/// Subscribes to any number of services over one connection, which ends on drop. It also ends if a
+/// change of the keys ends one of its grants.
 pub(crate) struct ListWatcher {
     gateway: Rc<Gateway>,
-    connection: Rc<GatewayConnection>,
+    id: ConnectId,
 }
 
 impl ListWatcher {
-    /// Creates a watcher that the admin API lists under `address`.
     pub(crate) fn new(
         gateway: &Rc<Gateway>,
-        address: SocketAddr,
+        kind: ClientKind,
+        endpoints: Endpoints,
         sink: Rc<dyn ListSink>,
-    ) -> Result<Self, String> {
-        let connection = gateway.open_connectionless(Endpoints::both(address))?;
-        connection.list_sink.replace(Some(sink));
+    ) -> Result<Self, Refusal> {
+        let id = gateway.update(|table| table.open(kind, endpoints.peer, endpoints.local))?;
+        gateway
+            .table
+            .borrow_mut()
+            .host
+            .insert(id, Outlet::Sink(sink));
         Ok(Self {
             gateway: Rc::clone(gateway),
-            connection,
+            id,
         })
     }
 
-    /// Subscribes to a service. If a change of the keys ends the grant, the whole watcher closes.
-    pub(crate) fn subscribe(&self, grant: &Grant, id: &RegisterId) {
-        // The response is not needed: callers have their own timeout for a list that never comes.
-        let format = ListFormat::Json;
-        drop(self.gateway.subscribe(&self.connection, grant, id, format));
+    /// Subscribes under the connection's name, and waits until that is accepted.
+    pub(crate) async fn follow(&self, grant: &Grant) -> Result<(), Refusal> {
+        let name = RegisterId::new(self.gateway.table().name_of(self.id));
+        let accepted = self
+            .gateway
+            .call(|table, call| table.watch(self.id, grant, name, call));
+        accepted.await.map(drop)
+    }
+
+    /// Subscribes for a caller that has its own timeout for a list that never comes.
+    pub(crate) fn subscribe(&self, grant: &Grant, name: &RegisterId) {
+        self.gateway
+            .update(|table| table.watch(self.id, grant, name.clone(), Call::Ignored));
     }
 
     /// Ends a subscription.
-    pub(crate) fn unsubscribe(&self, service: &DataInfoId, id: &RegisterId) {
-        drop(self.gateway.unsubscribe(&self.connection, service, id));
+    pub(crate) fn unsubscribe(&self, service: &DataInfoId, name: &RegisterId) {
+        self.gateway
+            .update(|table| table.remove_subscription(self.id, service, name));
+    }
+
+    /// Acknowledges the push `number`, so that the session sends the next version.
+    pub(crate) fn acknowledge(&self, number: u32) {
+        self.gateway
+            .update(|table| table.acknowledge(self.id, number));
     }
 }
 
 impl Drop for ListWatcher {
     fn drop(&mut self) {
-        self.connection.outbox.close(SocketEndedBy::Peer);
+        self.gateway.close(self.id, SocketEndedBy::Peer);
     }
 }

@@ -5,13 +5,11 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use rollcall_core::gateway::{Grant, ListFormat};
-use rollcall_core::model::names::RegisterId;
-use rollcall_io::net::SocketEndedBy;
+use rollcall_core::gateway::Grant;
+use rollcall_core::gateway_table::ClientKind;
 
 use super::unavailable;
-use crate::gateway::requests::accepted;
-use crate::gateway::{Endpoints, Gateway, GatewayConnection, HttpError, ListSink, ListUpdate};
+use crate::gateway::{Endpoints, Gateway, HttpError, ListSink, ListUpdate, ListWatcher};
 
 /// Holds the newest list until the response takes it.
 #[derive(Default)]
@@ -44,8 +42,7 @@ impl LatestList {
 
 /// A subscription that ends on drop.
 pub(super) struct RequestSubscription {
-    gateway: Rc<Gateway>,
-    connection: Rc<GatewayConnection>,
+    watcher: ListWatcher,
     latest: Rc<LatestList>,
 }
 
@@ -55,22 +52,16 @@ impl RequestSubscription {
         grant: &Grant,
         endpoints: Endpoints,
     ) -> Result<Self, HttpError> {
-        let connection = gateway
-            .open_connectionless(endpoints)
-            .map_err(unavailable)?;
-        // Closing it ends the response.
-        connection.notices_close.set(true);
         let latest = Rc::new(LatestList::default());
-        connection.list_sink.replace(Some(Rc::clone(&latest) as _));
-        let id = RegisterId::new(&connection.name);
-        let response = gateway.subscribe(&connection, grant, &id, ListFormat::Json);
-        let subscription = Self {
-            gateway: Rc::clone(gateway),
-            connection,
-            latest,
-        };
-        accepted(response).await.map_err(unavailable)?;
-        Ok(subscription)
+        let watcher = ListWatcher::new(
+            gateway,
+            ClientKind::Watch,
+            endpoints,
+            Rc::clone(&latest) as _,
+        );
+        let watcher = watcher.map_err(unavailable)?;
+        watcher.follow(grant).await.map_err(unavailable)?;
+        Ok(Self { watcher, latest })
     }
 
     /// Waits for the next version of the list, starting with the current one. Returns `None` when
@@ -90,12 +81,6 @@ impl RequestSubscription {
 
     /// Acknowledges the push `number`, so that the session sends the next version.
     pub(super) fn acknowledge(&self, number: u32) {
-        self.gateway.acknowledge(&self.connection, number);
-    }
-}
-
-impl Drop for RequestSubscription {
-    fn drop(&mut self) {
-        self.connection.outbox.close(SocketEndedBy::Peer);
+        self.watcher.acknowledge(number);
     }
 }

@@ -1,22 +1,23 @@
 //! Maps the gRPC calls of Nacos clients onto the gateway.
 
 use std::rc::Rc;
+use std::task::{Context, Waker};
 
 use hyper::HeaderMap;
-use rollcall_base::config::redaction::{redact, redact_echo};
+use rollcall_base::config::redaction::redact;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, ListCallKind, Protocol, Refusal, RefusalKind};
-use rollcall_core::model::names::RegisterId;
+use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
+use rollcall_core::protocol::nacos::credentials::PresentedCredentials;
 use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call};
 use rollcall_core::protocol::nacos::response::NacosResponse;
-use rollcall_core::protocol::nacos::{GrpcMessage, Instance, NacosService, PersistentInstance};
+use rollcall_core::protocol::nacos::{Instance, NacosService, PersistentInstance};
+use rollcall_io::executor::rt;
 
-use crate::gateway::GatewayConnection;
-use crate::gateway::requests::accepted;
+use crate::gateway::{self, GrpcCall, GrpcClient, GrpcStream, ResponseKind, Table};
 
 use super::Nacos;
-use super::setup::await_admission;
+use super::setup::{await_admission, is_admitted};
 
 /// The most characters of a request that are logged for a traced client.
 const TRACED_CHARS: usize = 1_000;
@@ -25,16 +26,11 @@ const UNREGISTERED: u16 = 301;
 
 impl Nacos {
     /// Handles a call. A malformed one gets an error response.
-    pub(super) async fn on_call(
-        self: &Rc<Self>,
-        connection: &Rc<GatewayConnection>,
-        message: &[u8],
-    ) -> GrpcMessage {
-        let refuse = |code: u16, refusal: Refusal| {
-            self.gateway
-                .refuse(Protocol::NacosGrpc, connection.peer, &refusal);
-            let message = redact_echo(&refusal.message);
-            NacosResponse::Refused { code, message }
+    pub(super) fn on_call(self: &Rc<Self>, client: &Rc<GrpcClient>, number: u32, message: &[u8]) {
+        let stream = |request_id| GrpcStream {
+            client: Rc::clone(client),
+            number,
+            request_id,
         };
         let NacosCall {
             request_id,
@@ -42,92 +38,140 @@ impl Nacos {
             request,
         } = match NacosCall::decode(message) {
             Ok(call) => call,
-            Err(error) => return refuse(error.code(), error.into()).encode(""),
+            Err(error) => {
+                return stream(String::new()).refuse(&self.gateway, error.code(), &error.into());
+            }
         };
-        self.trace(connection, &request);
-        if request != Call::ServerCheck && !await_admission(connection, message.len()).await {
-            let reason = "connection is unregistered: it has no stream with an accepted setup request; a proxy must keep the calls of a client on one connection";
-            let refusal = Refusal::new(RefusalKind::Malformed, reason);
-            return refuse(UNREGISTERED, refusal).encode(&request_id);
+        self.trace(client, &request);
+        let stream = stream(request_id);
+        if is_admitted(client) || request == Call::ServerCheck {
+            return self.dispatch(stream, &credentials, request);
         }
-        let caller = self.gateway.authenticate_call(connection, &credentials);
-        let response = self.dispatch_call(connection, &caller, request, &request_id);
-        let refused = |refusal: Refusal| refuse(error_code(refusal.kind), refusal);
-        let response = response.await;
-        response.unwrap_or_else(|refusal| refused(refusal).encode(&request_id))
+        let (nacos, bytes) = (Rc::clone(self), message.len());
+        start(async move {
+            if await_admission(&stream.client, bytes).await {
+                nacos
+                    .gateway
+                    .update(|table| table.mark_active(stream.client.id));
+                return nacos.dispatch(stream, &credentials, request);
+            }
+            let reason = "connection is unregistered: it has no stream with an accepted setup request; a proxy must keep the calls of a client on one connection";
+            stream.refuse(
+                &nacos.gateway,
+                UNREGISTERED,
+                &Refusal::new(RefusalKind::Malformed, reason),
+            );
+        });
     }
 
-    async fn dispatch_call(
+    fn dispatch(
         self: &Rc<Self>,
-        connection: &Rc<GatewayConnection>,
-        caller: &Caller,
+        stream: GrpcStream,
+        credentials: &PresentedCredentials,
         request: Call,
-        request_id: &str,
-    ) -> Result<GrpcMessage, Refusal> {
-        let response = match request {
-            Call::ServerCheck => NacosResponse::ServerCheck(connection.name.clone()),
-            Call::HealthCheck => NacosResponse::HealthCheck,
+    ) {
+        let caller = self.gateway.authenticate_call(&stream.client, credentials);
+        let (id, nacos) = (stream.client.id, Rc::clone(self));
+        match request {
+            Call::ServerCheck => {
+                let name = self.gateway.table().name_of(id).to_owned();
+                stream.respond(&self.gateway, Ok(NacosResponse::ServerCheck(name)));
+            }
+            Call::HealthCheck => stream.respond(&self.gateway, Ok(NacosResponse::HealthCheck)),
             Call::Publish {
                 service,
                 instances,
+                removed,
                 operation,
                 is_batch,
             } => {
-                let grant = self.authorize(caller, Permission::Publish, &service)?;
-                self.check_registration(&service, &instances, !is_batch)?;
-                self.publish(connection, grant, instances).await?;
-                NacosResponse::Published {
+                let grant = self.authorize(&caller, Permission::Publish, &service);
+                let checked = self.check_registration(&service, &instances, !is_batch);
+                let grant = grant.and_then(|grant| checked.map(|()| grant));
+                let kind = ResponseKind::Published {
                     operation,
                     is_batch,
-                }
+                };
+                self.submit(stream, kind, grant, |table, grant, call| match removed {
+                    Some(instance) => table.deregister(id, grant, &instance, call),
+                    None => table.set_instances(id, grant, &instances, call),
+                });
+            }
+            Call::Subscribe {
+                service,
+                clusters,
+                subscribes,
+            } => self.subscribe(stream, &caller, &service, &clusters, subscribes),
+            Call::Query {
+                service,
+                clusters,
+                only_healthy,
+            } => {
+                let grant = self.authorize(&caller, Permission::Subscribe, &service);
+                let filter = self.instance_filter(&clusters, only_healthy, false);
+                self.submit(
+                    stream,
+                    ResponseKind::Queried,
+                    grant,
+                    |table, grant, call| table.query(id, grant, filter, call),
+                );
+            }
+            other => start(nacos.serve_elsewhere(stream, caller, other)),
+        }
+    }
+
+    /// Handles the calls that may need the control executor.
+    async fn serve_elsewhere(self: Rc<Self>, stream: GrpcStream, caller: Caller, request: Call) {
+        let response = match request {
+            Call::Configuration(request) => {
+                let response =
+                    self.on_config_call(&stream.client, &caller, request, &stream.request_id);
+                return stream.client.outbox.respond(stream.number, response.await);
             }
             Call::Persist {
                 persistent,
                 is_removal,
                 operation,
             } => {
-                self.persist(caller, persistent, is_removal).await?;
-                NacosResponse::Published {
+                let stored = self.persist(&caller, persistent, is_removal).await;
+                stored.map(|()| NacosResponse::Published {
                     operation,
                     is_batch: false,
-                }
-            }
-            Call::Subscribe {
-                service,
-                clusters,
-                subscribes,
-            } => {
-                self.subscribe(connection, caller, &service, &clusters, subscribes)
-                    .await?
-            }
-            Call::Query {
-                service,
-                clusters,
-                only_healthy,
-            } => {
-                let grant = self.authorize(caller, Permission::Subscribe, &service)?;
-                let filter = self.instance_filter(&clusters, only_healthy, false);
-                NacosResponse::Queried(self.query(connection, &grant, filter).await?)
-            }
-            Call::Configuration(request) => {
-                let response = self.on_config_call(connection, caller, request, request_id);
-                return response.await;
+                })
             }
             Call::List { group, page } => {
-                let names = self.gateway.list_services(caller, &group).await?;
-                NacosResponse::Listed {
+                let names = self.gateway.list_services(&caller, &group).await;
+                names.map(|names| NacosResponse::Listed {
                     count: names.len(),
                     names: page.slice(&names).to_vec(),
-                }
+                })
             }
+            _ => Err(Refusal::new(RefusalKind::NotFound, "unsupported request")),
         };
-        Ok(response.encode(request_id))
+        stream.respond(&self.gateway, response);
+    }
+
+    /// Hands an authorized call to the table.
+    fn submit(
+        &self,
+        stream: GrpcStream,
+        kind: ResponseKind,
+        grant: Result<Grant, Refusal>,
+        begin: impl FnOnce(&mut Table, &Grant, gateway::Call),
+    ) {
+        let call = gateway::Call::Grpc(GrpcCall(stream, kind));
+        match grant {
+            Ok(grant) => self
+                .gateway
+                .update_untimed(|table| begin(table, &grant, call)),
+            Err(refusal) => self.gateway.respond(call, Err(refusal)),
+        }
     }
 
     /// Logs a request if its client's address is traced.
-    fn trace(&self, connection: &GatewayConnection, request: &Call) {
+    fn trace(&self, connection: &GrpcClient, request: &Call) {
         if self.traced_clients.contains(&connection.peer.ip()) {
-            let client = &connection.name;
+            let client = self.gateway.table().name_of(connection.id).to_owned();
             tracing::info!(
                 target: "rollcall::nacos::calls",
                 client,
@@ -155,39 +199,48 @@ impl Nacos {
         self.gateway.store(caller, is_local, change).await
     }
 
-    async fn subscribe(
+    fn subscribe(
         &self,
-        connection: &Rc<GatewayConnection>,
+        stream: GrpcStream,
         caller: &Caller,
         service: &NacosService,
         clusters: &str,
         subscribes: bool,
-    ) -> Result<NacosResponse, Refusal> {
-        let id = RegisterId::new(&format!("{}#{clusters}", connection.name));
-        if !subscribes {
-            accepted(
-                self.gateway
-                    .unsubscribe(connection, &self.id_of(service), &id),
-            )
-            .await?;
-            let list = self.last_list(connection, caller, service, clusters);
-            return Ok(NacosResponse::Subscribed(list.await));
+    ) {
+        let grant = self.authorize(caller, Permission::Subscribe, service);
+        let (id, filter) = (
+            stream.client.id,
+            self.instance_filter(clusters, false, false),
+        );
+        if subscribes {
+            return self.submit(
+                stream,
+                ResponseKind::Subscribed,
+                grant,
+                |table, grant, call| table.subscribe(id, grant, filter, call),
+            );
         }
-        let grant = self.authorize(caller, Permission::Subscribe, service)?;
-        let filter = self.instance_filter(clusters, false, false);
-        let list =
-            self.subscribe_and_wait(connection, &grant, &id, filter, ListCallKind::Subscribe);
-        list.await.map(NacosResponse::Subscribed)
+        let service = self.id_of(service);
+        self.gateway
+            .update_untimed(|table| table.unsubscribe(id, &service, clusters));
+        self.submit(
+            stream,
+            ResponseKind::Unsubscribed(service),
+            grant,
+            |table, grant, call| table.query(id, grant, filter, call),
+        );
     }
 }
 
-/// The Nacos error code of a refusal.
-fn error_code(kind: RefusalKind) -> u16 {
-    match kind {
-        RefusalKind::Malformed | RefusalKind::TooLarge => 400,
-        RefusalKind::Denied | RefusalKind::Throttled => 403,
-        RefusalKind::NotFound => 404,
-        RefusalKind::Busy | RefusalKind::Unavailable => 500,
+/// Runs a call as far as it goes in this turn. Only one that has to wait becomes a task.
+fn start(call: impl Future<Output = ()> + 'static) {
+    let mut call = Box::pin(call);
+    if call
+        .as_mut()
+        .poll(&mut Context::from_waker(Waker::noop()))
+        .is_pending()
+    {
+        rt::spawn(call);
     }
 }
 

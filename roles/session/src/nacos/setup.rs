@@ -8,14 +8,14 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::net::{CloseReason, SocketEndedBy};
 
-use crate::gateway::GatewayConnection;
+use crate::gateway::GrpcClient;
 
 use super::Nacos;
 
 impl Nacos {
     /// Counts a connection toward the limit of its application, or resets it. A connection counts
     /// once, however often it is set up.
-    pub(super) fn admit(&self, connection: &GatewayConnection, app: &str) -> bool {
+    pub(super) fn admit(&self, connection: &GrpcClient, app: &str) -> bool {
         if connection.app_permit.borrow().is_some() {
             return true;
         }
@@ -31,7 +31,7 @@ impl Nacos {
 
     /// Asks a client to connect to another node, and closes the connection, because some clients
     /// ignore that request.
-    pub(super) fn reset(&self, connection: &GatewayConnection, refusal: &Refusal) {
+    pub(super) fn reset(&self, connection: &GrpcClient, refusal: &Refusal) {
         self.gateway
             .refuse(Protocol::NacosGrpc, connection.peer, refusal);
         let outbox = &connection.outbox;
@@ -40,13 +40,13 @@ impl Nacos {
     }
 }
 
-fn is_admitted(connection: &GatewayConnection) -> bool {
+pub(super) fn is_admitted(connection: &GrpcClient) -> bool {
     connection.app_permit.borrow().is_some() && !connection.outbox.is_closed()
 }
 
 /// Whether the connection is admitted. A client library may send its setup concurrently with its
 /// first call, so a small call waits for that briefly.
-pub(super) async fn await_admission(connection: &GatewayConnection, call_bytes: usize) -> bool {
+pub(super) async fn await_admission(connection: &GrpcClient, call_bytes: usize) -> bool {
     if is_admitted(connection) || call_bytes > limits::NACOS_EARLY_CALL_BYTES_MAX {
         return is_admitted(connection);
     }

@@ -125,7 +125,7 @@ impl Worker {
             return;
         }
         let now = self.now().monotonic;
-        self.frontends.apis.ask_to_move(now);
+        self.frontends.apis.ask_to_move();
         let clients = self.movable_clients().into_iter().map(|(_, id)| id);
         self.handover = Some(ClientHandover::new(now, duration, clients.collect()));
     }

@@ -22,7 +22,7 @@ impl Worker {
     /// Runs the gateway's sweep and hands its queued events to the engine. Returns false if none
     /// were handled.
     pub(super) fn poll_gateway(&mut self) -> bool {
-        self.frontends.apis.sweep(self.now().monotonic);
+        self.frontends.apis.sweep(self.now());
         if self.frontends.apis.is_idle() || !self.transport.mesh.has_room() {
             return false;
         }
@@ -31,14 +31,12 @@ impl Worker {
             self.send_to_control(message);
         }
         self.send_lease_messages();
-        for (core, message) in apis.nacos.take_poll_messages() {
+        for (core, message) in apis.gateway.take_poll_messages() {
             let message = MeshMessage::Poll(message);
             self.transport.mesh.send(MeshAddress::Core(core), message);
         }
-        for connection in apis.gateway.take_ready() {
-            apis.gateway.drain_events(&connection, |event| {
-                self.handler.on_gateway_event(connection.id, event)
-            });
+        for change in apis.gateway.feed(&mut self.handler.engine) {
+            self.handler.on_connection_change(change);
         }
         true
     }
@@ -100,7 +98,6 @@ impl Worker {
         let Some(change) = gateway.reload_keys(self.handler.engine.session().settings()) else {
             return;
         };
-        gateway.end_denied_leases();
         let revocation = Arc::new(Revocation {
             change,
             principals: self.handler.permissions.principals(),

@@ -18,7 +18,7 @@ use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use crate::gateway::{Gateway, GatewayConnection};
+use crate::gateway::{Gateway, GrpcClient};
 
 #[derive(Default)]
 pub(super) struct ListenerDriver {
@@ -35,7 +35,7 @@ pub(super) struct ListenerDriver {
 
 impl ListenerDriver {
     /// Sends the connection's notifications that are due, as far as it has room.
-    fn send_due(&self, connection: &GatewayConnection, now: Instant) {
+    fn send_due(&self, connection: &GrpcClient, now: Instant) {
         let id = ListenerId::Stream(connection.id);
         let (mut table, mut encoded) = (self.table.borrow_mut(), self.encoded.borrow_mut());
         while connection.outbox.has_room()
@@ -106,7 +106,7 @@ impl Gateway {
         for id in ready {
             match id {
                 ListenerId::Stream(id) => {
-                    if let Some(connection) = self.find(id) {
+                    if let Some(connection) = self.grpc_client(id) {
                         driver.send_due(&connection, now);
                     }
                 }
@@ -148,7 +148,7 @@ impl Gateway {
     /// Notifies a gRPC connection of changes until it closes.
     pub(crate) fn listen_to_configs(
         &self,
-        connection: &GatewayConnection,
+        connection: &GrpcClient,
         request: &ListenRequest,
     ) -> Result<(), Refusal> {
         // A call can outlast its connection.
@@ -195,7 +195,7 @@ impl Gateway {
     }
 
     /// Continues the notifications of a connection that has room again.
-    pub(crate) fn resume_config_notifications(&self, connection: &GatewayConnection) {
+    pub(crate) fn resume_config_notifications(&self, connection: &GrpcClient) {
         self.configs
             .listeners
             .send_due(connection, Clock::monotonic());

@@ -17,7 +17,7 @@ use rollcall_core::protocol::nacos::config::{ConfigAction, ConfigName, ConfigReq
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use crate::gateway::GatewayConnection;
+use crate::gateway::GrpcClient;
 use crate::nacos::Nacos;
 
 use super::{CONFLICT, NOT_FOUND};
@@ -68,11 +68,11 @@ impl Nacos {
     /// Handles a call. A refusal gets the response type of its request.
     pub(in crate::nacos) async fn on_config_call(
         &self,
-        connection: &GatewayConnection,
+        connection: &GrpcClient,
         caller: &Caller,
         request: ConfigRequest,
         request_id: &str,
-    ) -> Result<GrpcMessage, Refusal> {
+    ) -> GrpcMessage {
         let kind = ConfigResponseKind::of(&request.action);
         let performed = match request.unsupported {
             Some(feature) => Err(unsupported(feature)),
@@ -81,19 +81,19 @@ impl Nacos {
                     .await
             }
         };
-        Ok(performed.unwrap_or_else(|refusal| {
+        performed.unwrap_or_else(|refusal| {
             self.gateway.refuse(caller.protocol, caller.peer, &refusal);
             kind.failed(
                 request_id,
                 error_code(kind, refusal.kind),
                 &redact_echo(&refusal.message),
             )
-        }))
+        })
     }
 
     async fn perform_config_call(
         &self,
-        connection: &GatewayConnection,
+        connection: &GrpcClient,
         caller: &Caller,
         action: ConfigAction,
         request_id: &str,
@@ -128,7 +128,7 @@ impl Nacos {
 
     async fn query_config(
         &self,
-        connection: &GatewayConnection,
+        connection: &GrpcClient,
         caller: &Caller,
         name: &ConfigName,
         request_id: &str,

@@ -1,0 +1,312 @@
+//! The clients of one core that do not speak Bolt, as a state machine.
+//!
+//! The session knows only connections, requests and pushes. The table gives each Nacos, HTTP or DNS
+//! client a connection, turns its calls into requests, and answers each call exactly once. Calls may
+//! overlap. One that its client has cancelled runs to its end, and the driver drops the response.
+//!
+//! ```text
+//! front end ──call──► GatewayTable ──feed──► Engine ──ClientEffect──► GatewayTable ──GatewayEffect──► front end
+//! ```
+//!
+//! The events of one connection reach the session in order, and a request without credit waits for
+//! it. After every input, the driver takes the effects from [`GatewayTable::next_effect`].
+
+mod connection;
+mod effect;
+mod leases;
+mod lists;
+mod liveness;
+mod polls;
+mod pushes;
+mod queue;
+mod repeats;
+mod requests;
+mod revocation;
+mod stored;
+mod writes;
+
+use std::collections::VecDeque;
+use std::net::{IpAddr, SocketAddr};
+
+use crate::engine::ClientEffect;
+use crate::gateway::{Guard, Refusal, RefusalKind};
+use crate::limits;
+use crate::machine::{Instant, Now};
+use crate::model::closing::{CloseReason, SocketEndedBy};
+use crate::model::names::{ConnectId, CoreId, Interner, Name};
+use crate::protocol::nacos::Visibility;
+use crate::session::Session;
+use crate::session::core_message::Barrier;
+use crate::support::tables::{Seed, SeededMap};
+
+pub use connection::ClientKind;
+use connection::{Connections, QueuedEvent};
+pub use effect::{CallResult, ConnectionChange, GatewayEffect, LeaseRoute, ListUpdate, Reply};
+use leases::LeaseState;
+use lists::ListCalls;
+use liveness::NodeCondition;
+use requests::Pending;
+use stored::StoredState;
+use writes::WriteCalls;
+
+/// What the table needs from its driver while it handles an input.
+pub trait GatewayHost {
+    /// Says where the response to a call goes.
+    type Call;
+    /// Counts a connection against the node's limits until it is dropped.
+    type Permit;
+
+    /// Admits a client that has no socket of its own, or says which limit is reached.
+    fn admit(&self, peer: IpAddr) -> Result<Self::Permit, String>;
+    /// Whether a connection can take another response that has a list.
+    fn has_room_for_response(&self, connection: ConnectId) -> bool;
+    /// Whether it can take another push. If not, [`GatewayTable::on_writable`] must follow.
+    fn has_room_for_push(&self, connection: ConnectId) -> bool;
+}
+
+/// What a table is created with.
+#[derive(Debug)]
+pub struct TableOptions {
+    /// The core that runs the table.
+    pub core: CoreId,
+    /// Seeds its hash tables.
+    pub seed: Seed,
+    /// The zone of publishers whose protocol has no zones.
+    pub zone: Name,
+    /// Which publishers are visible across protocols.
+    pub visibility: Visibility,
+    /// The access keys.
+    pub guard: Guard,
+}
+
+/// The gateway connections of one core, with their calls and leases.
+pub struct GatewayTable<H: GatewayHost> {
+    /// The driver's side of the connections.
+    pub host: H,
+    now: Now,
+    options: TableOptions,
+    names: Interner,
+    connections: Connections<H::Permit>,
+    /// Numbers the requests and barriers of all connections.
+    last_number: u32,
+    /// The requests and barriers whose result something waits for.
+    pending: SeededMap<u32, Pending<H::Call>>,
+    /// Barriers of no connection, for the session. Bounded by the calls.
+    barriers: Vec<Barrier>,
+    writes: WriteCalls<H::Call>,
+    lists: ListCalls<H::Call>,
+    leases: LeaseState<H::Call>,
+    stored: StoredState,
+    condition: NodeCondition,
+    swept_at: Instant,
+    effects: VecDeque<GatewayEffect<H::Call>>,
+}
+
+impl<H: GatewayHost> GatewayTable<H> {
+    /// Creates a table without connections.
+    pub fn new(now: Now, host: H, options: TableOptions) -> Self {
+        Self {
+            host,
+            now,
+            names: Interner::new(options.seed),
+            connections: Connections::new(options.core),
+            last_number: 0,
+            pending: options.seed.map(),
+            barriers: Vec::new(),
+            writes: WriteCalls::default(),
+            lists: ListCalls::new(options.seed),
+            leases: LeaseState::new(now),
+            stored: StoredState::default(),
+            condition: NodeCondition::default(),
+            swept_at: Instant::default(),
+            effects: VecDeque::new(),
+            options,
+        }
+    }
+
+    /// Sets the time of the inputs that follow, unless the table has a later one.
+    pub fn set_time(&mut self, now: Now) {
+        if now.monotonic >= self.now.monotonic {
+            self.now = now;
+        }
+    }
+
+    /// Takes the next thing that the driver must do.
+    pub fn next_effect(&mut self) -> Option<GatewayEffect<H::Call>> {
+        self.effects.pop_front()
+    }
+
+    /// Adds a gRPC connection, which its listener has admitted.
+    pub fn open_grpc(&mut self, peer: SocketAddr, local: SocketAddr) -> ConnectId {
+        self.connections
+            .open(self.now, ClientKind::Grpc, (peer, local), None)
+    }
+
+    /// Opens a connection for a client that has none of its own.
+    pub fn open(
+        &mut self,
+        kind: ClientKind,
+        peer: SocketAddr,
+        local: SocketAddr,
+    ) -> Result<ConnectId, Refusal> {
+        let permit = self.host.admit(peer.ip());
+        let permit = permit.map_err(|reason| Refusal::new(RefusalKind::Busy, reason))?;
+        Ok(self
+            .connections
+            .open(self.now, kind, (peer, local), Some(permit)))
+    }
+
+    /// Records the application that a client has named.
+    pub fn set_app(&mut self, id: ConnectId, app: &str) {
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.app = self.names.intern(app);
+        }
+    }
+
+    /// Closes a connection, if it is still open. A gRPC connection ends when its socket has.
+    pub fn close(&mut self, id: ConnectId, ended_by: SocketEndedBy) {
+        let Some(connection) = self.connections.get_mut(id).filter(|it| !it.is_closing) else {
+            return;
+        };
+        connection.is_closing = true;
+        match connection.kind {
+            ClientKind::Grpc => self.emit(GatewayEffect::Close(id, ended_by)),
+            _ => self.on_closed(id, ended_by),
+        }
+    }
+
+    /// Handles the end of a connection's socket.
+    pub fn on_closed(&mut self, id: ConnectId, ended_by: SocketEndedBy) {
+        let Some(connection) = self.connections.get_mut(id) else {
+            return;
+        };
+        connection.is_closing = true;
+        let ended_by = match ended_by {
+            SocketEndedBy::Peer if self.condition.has_stalled(self.now.monotonic) => {
+                SocketEndedBy::PeerDuringStall
+            }
+            // The client obeyed a redirect and will register on another node.
+            SocketEndedBy::Peer if connection.redirect_deadline.is_some() => {
+                SocketEndedBy::Us(CloseReason::Drain)
+            }
+            ended_by => ended_by,
+        };
+        let (calls, kind) = (
+            std::mem::take(&mut connection.calls),
+            connection.kind.clone(),
+        );
+        self.connections.queue(id, QueuedEvent::Closed(ended_by));
+        for (_, number) in calls {
+            self.fail_list_call(number, requests::closed());
+        }
+        if let ClientKind::Lease(client) = kind {
+            self.on_lease_connection_closed(id, *client);
+        }
+    }
+
+    /// Applies an effect of the session to a connection of this table.
+    pub fn on_effect(&mut self, effect: ClientEffect, session: &mut Session) {
+        match effect {
+            ClientEffect::Response {
+                connect_id,
+                reply_to,
+                response,
+            } => {
+                self.on_response(connect_id, reply_to.request_id, response);
+            }
+            ClientEffect::Push {
+                connect_id,
+                request_id,
+            } => self.on_push(connect_id, request_id, session),
+            ClientEffect::Resume(id) => self.connections.schedule(id),
+            ClientEffect::Close(id) => self.close(id, SocketEndedBy::Operator),
+        }
+    }
+
+    /// When [`Self::handle_timeout`] is due.
+    pub fn next_timeout(&self) -> Option<Instant> {
+        let timeouts = [
+            self.sweeps_at(),
+            self.lists.next_timeout(),
+            self.leases.due_at,
+        ];
+        timeouts.into_iter().flatten().min()
+    }
+
+    /// Handles what is due. After a stall, [`Self::on_stall`] must come first.
+    pub fn handle_timeout(&mut self) {
+        let now = self.now.monotonic;
+        self.handle_lease_timeouts();
+        self.handle_list_timeouts();
+        if self.sweeps_at().is_some_and(|at| at <= now) {
+            self.swept_at = now;
+            self.retry_stored();
+            let remote = self.connections.iter();
+            let remote =
+                remote.filter(|it| matches!(it.kind, ClientKind::Grpc | ClientKind::Poller));
+            for id in Vec::from_iter(remote.map(|it| it.id)) {
+                self.expire_polls(id);
+                self.repeat_pushes(id);
+                self.check_liveness(id);
+            }
+        }
+    }
+
+    fn sweeps_at(&self) -> Option<Instant> {
+        (self.connection_count() > 0).then(|| self.swept_at + limits::NACOS_IDLE_CHECK_INTERVAL)
+    }
+
+    /// The number of connections that the session knows, or is about to.
+    pub fn connection_count(&self) -> usize {
+        self.connections.len()
+    }
+
+    /// Their ids.
+    pub fn connection_ids(&self) -> impl Iterator<Item = ConnectId> {
+        self.connections.iter().map(|it| it.id)
+    }
+
+    /// Whether a connection exists and is not closing.
+    pub fn is_open(&self, id: ConnectId) -> bool {
+        self.connections.get(id).is_some_and(|it| !it.is_closing)
+    }
+
+    /// Whether closing a connection makes its client reconnect. Closing any other only loses its
+    /// registrations.
+    pub fn can_move(&self, id: ConnectId) -> bool {
+        self.connections
+            .get(id)
+            .is_some_and(|it| it.kind.notices_close())
+    }
+
+    /// The name of a connection, as its client is told. It is empty for an unknown one.
+    pub fn name_of(&self, id: ConnectId) -> &str {
+        self.connections.get(id).map_or("", |it| &it.name)
+    }
+
+    fn next_number(&mut self) -> u32 {
+        self.last_number = self.last_number.wrapping_add(1);
+        self.last_number
+    }
+
+    fn emit(&mut self, effect: GatewayEffect<H::Call>) {
+        // Bounded by one input: the driver takes all effects after each.
+        self.effects.push_back(effect);
+    }
+
+    fn respond(&mut self, call: H::Call, result: CallResult) {
+        self.emit(GatewayEffect::Respond(call, result));
+    }
+}
+
+impl<H: GatewayHost> std::fmt::Debug for GatewayTable<H> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("GatewayTable")
+            .field("connections", &self.connection_count())
+            .field("pending", &self.pending.len())
+            .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests;

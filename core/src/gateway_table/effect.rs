@@ -1,0 +1,83 @@
+//! What a gateway table asks its driver to do.
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+
+use crate::gateway::Refusal;
+use crate::gateway::leases::LeaseReply;
+use crate::model::closing::SocketEndedBy;
+use crate::model::names::{ConnectId, CoreId, NodeId, RegisterId};
+use crate::model::version::DatumVersion;
+
+/// The response to a call.
+pub type CallResult = Result<Reply, Refusal>;
+
+/// What a successful call returns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// Nothing.
+    Done,
+    /// A list in the Nacos format.
+    List(Bytes),
+    /// The state of a lease.
+    Lease(LeaseReply),
+}
+
+impl Reply {
+    /// The list of a call that returns one.
+    pub fn into_list(self) -> Bytes {
+        match self {
+            Self::List(list) => list,
+            Self::Done | Self::Lease(_) => Bytes::new(),
+        }
+    }
+}
+
+/// An output of the table. `C` identifies a call.
+#[derive(Debug)]
+pub enum GatewayEffect<C> {
+    /// Answer a call.
+    Respond(C, CallResult),
+    /// Send a list to a client, and report when it is sent and when it is acknowledged.
+    Push(ConnectId, ListUpdate),
+    /// Ask an idle gRPC client whether it is alive.
+    Probe(ConnectId),
+    /// Close the socket of a gRPC connection, and report its end.
+    Close(ConnectId, SocketEndedBy),
+    /// Forget a connection.
+    Ended(ConnectId),
+    /// Log that the persistent instance with this text is not listed yet.
+    StoredRefused(String, Refusal),
+}
+
+/// One version of a service's list.
+#[derive(Debug)]
+pub struct ListUpdate {
+    /// The push number, with which the list is acknowledged.
+    pub number: u32,
+    /// Its version.
+    pub version: DatumVersion,
+    /// The list in the client's format. It is empty if the list is too large to send.
+    pub json: Bytes,
+    /// The subscriptions that the list is for.
+    pub register_ids: Vec<RegisterId>,
+}
+
+/// The start or the end of a connection, as the session has just learned of it.
+#[derive(Clone, Copy, Debug)]
+pub enum ConnectionChange {
+    /// A client at the first address has connected to the second.
+    Opened(ConnectId, SocketAddr, SocketAddr),
+    /// A connection has ended.
+    Closed(ConnectId, SocketEndedBy),
+}
+
+/// Where a lease message goes.
+#[derive(Clone, Copy, Debug)]
+pub enum LeaseRoute {
+    /// A core of this node.
+    Core(CoreId),
+    /// Another node.
+    Node(NodeId),
+}

@@ -1,0 +1,306 @@
+//! Runs the lease machine of a core: publishes each subject's leases on a connection of its own,
+//! answers the calls, and queues the messages for other cores and nodes.
+
+use std::collections::BTreeMap;
+
+use slab::Slab;
+
+use crate::auth::Permission;
+use crate::gateway::homes::Homes;
+use crate::gateway::leases::{
+    LeaseClient, LeaseEffect, LeaseEvent, LeaseKey, LeaseMessage, LeaseReply, LeaseRequest, Leases,
+    PublishError,
+};
+use crate::gateway::{Caller, Grant, Refusal, check_name};
+use crate::history::Cause;
+use crate::limits;
+use crate::machine::{Instant, Machine, Now};
+use crate::model::closing::SocketEndedBy;
+use crate::model::names::{ConnectId, NodeCore};
+use crate::session::RefusalReason;
+use crate::session::request::ClientRequest;
+
+use super::requests::{Outcome, Pending, closed};
+use super::{ClientKind, GatewayHost, GatewayTable, LeaseRoute, Reply};
+
+/// The lease machine, and the state around it.
+pub(super) struct LeaseState<C> {
+    machine: Leases,
+    /// The connection of each client that has a published lease.
+    connections: BTreeMap<LeaseClient, ConnectId>,
+    /// By ticket. The machine replies to every request, at once if it has too many.
+    calls: Slab<LeaseCall<C>>,
+    pub(super) outgoing: Vec<(LeaseRoute, Box<LeaseMessage>)>,
+    /// The machine's next timeout.
+    pub(super) due_at: Option<Instant>,
+}
+
+struct LeaseCall<C> {
+    call: C,
+    grant: Grant,
+    /// The lease that a deregistration names.
+    ends: Option<Box<LeaseKey>>,
+}
+
+impl<C> LeaseState<C> {
+    /// The driver sets the homes before the core serves a client.
+    pub(super) fn new(now: Now) -> Self {
+        Self {
+            machine: Leases::new(now, Homes::new(NodeCore::default(), 1, Vec::new())),
+            connections: BTreeMap::new(),
+            calls: Slab::new(),
+            outgoing: Vec::new(),
+            due_at: None,
+        }
+    }
+}
+
+impl<H: GatewayHost> GatewayTable<H> {
+    /// Authorizes a request, and has the home of its lease carry it out.
+    pub fn lease(&mut self, caller: &Caller, request: LeaseRequest, call: H::Call) {
+        let grant = self
+            .options
+            .guard
+            .authorize(caller, Permission::Publish, request.service());
+        let names = request
+            .names()
+            .into_iter()
+            .try_for_each(|(field, name)| check_name(field, name));
+        let grant = match grant.and_then(|grant| names.map(|()| grant)) {
+            Ok(grant) => grant,
+            Err(refusal) => return self.respond(call, Err(refusal)),
+        };
+        let ends = LeaseKey::ended_by(&request, caller).map(Box::new);
+        let ticket = self.leases.calls.insert(LeaseCall { call, grant, ends }) as u64;
+        self.on_lease_event(LeaseEvent::Request {
+            ticket,
+            caller: caller.clone(),
+            request,
+        });
+    }
+
+    /// Passes an event to the lease machine.
+    pub fn on_lease_event(&mut self, event: LeaseEvent) {
+        let now = self.now;
+        self.run_leases(|machine, out| machine.handle(now, event, out));
+    }
+
+    /// Takes the messages that the driver must send.
+    pub fn take_lease_messages(&mut self) -> Vec<(LeaseRoute, Box<LeaseMessage>)> {
+        std::mem::take(&mut self.leases.outgoing)
+    }
+
+    /// This core's view of the nodes that can hold leases.
+    pub fn homes(&self) -> &Homes {
+        self.leases.machine.homes()
+    }
+
+    /// The clients whose leases this core publishes.
+    pub fn lease_clients(&self) -> impl Iterator<Item = &LeaseClient> {
+        self.leases.connections.keys()
+    }
+
+    pub(super) fn end_denied_leases(&mut self) {
+        let guard = self.options.guard.clone();
+        self.run_leases(|machine, out| {
+            machine.retain(
+                |holder, service| {
+                    guard
+                        .authorize(holder, Permission::Publish, service)
+                        .is_ok()
+                },
+                out,
+            );
+        });
+    }
+
+    pub(super) fn handle_lease_timeouts(&mut self) {
+        let now = self.now;
+        if self.leases.due_at.is_some_and(|at| at <= now.monotonic) {
+            self.run_leases(|machine, out| machine.handle_timeout(now, out));
+        }
+    }
+
+    fn run_leases(&mut self, step: impl FnOnce(&mut Leases, &mut Vec<LeaseEffect>)) {
+        let mut effects = Vec::new();
+        step(&mut self.leases.machine, &mut effects);
+        self.leases.due_at = self.leases.machine.next_timeout();
+        self.perform_lease_effects(effects);
+    }
+
+    /// The responses that follow a deregistration wait until the owner has it.
+    pub(super) fn perform_lease_effects(&mut self, effects: Vec<LeaseEffect>) {
+        let (mut deregistration, mut responses, mut refused) = (None, Vec::new(), Vec::new());
+        for effect in effects {
+            match effect {
+                response if deregistration.is_some() && response.is_response() => {
+                    responses.push(response)
+                }
+                LeaseEffect::Reply(ticket, result) => self.on_lease_reply(ticket, result),
+                LeaseEffect::ToCore(core, message) => {
+                    self.send_lease(LeaseRoute::Core(core), message)
+                }
+                LeaseEffect::ToNode(node, message) => {
+                    self.send_lease(LeaseRoute::Node(node), message)
+                }
+                LeaseEffect::Publish {
+                    number,
+                    key,
+                    holder,
+                    text,
+                    cause,
+                } => match self.publish_lease(&key, &holder, &text, cause) {
+                    Ok(request) => drop(self.pending.insert(request, Pending::Lease(number))),
+                    Err(refusal) => refused.push((number, PublishError::Refused(refusal))),
+                },
+                LeaseEffect::Check { key, holder, text } => {
+                    self.check_listed(&key, &holder, &text);
+                }
+                LeaseEffect::Remove { key, holder, cause } => {
+                    let held = self.registration_of(&key, &holder);
+                    let request = held
+                        .and_then(|(id, grant)| self.remove(id, &grant, &key.register_id(), cause));
+                    deregistration = request
+                        .filter(|_| cause == Cause::Deregistered)
+                        .or(deregistration);
+                }
+                LeaseEffect::Close(client) => {
+                    if let Some(id) = self.leases.connections.remove(&client) {
+                        self.close(id, SocketEndedBy::Peer);
+                    }
+                }
+            }
+        }
+        if let Some(request) = deregistration {
+            self.pending.insert(request, Pending::LeaseEnd(responses));
+        }
+        for (number, error) in refused {
+            self.on_lease_event(LeaseEvent::Published(number, Err(error)));
+        }
+    }
+
+    fn on_lease_reply(&mut self, ticket: u64, result: Result<LeaseReply, Refusal>) {
+        let Some(LeaseCall { call, grant, ends }) = self.leases.calls.try_remove(ticket as usize)
+        else {
+            return;
+        };
+        let (has_peers, peer) = (self.homes().peers().next().is_some(), grant.caller().peer);
+        match (result, ends) {
+            (Ok(reply @ (LeaseReply::Registered { .. } | LeaseReply::Ended)), _) if has_peers => {
+                self.note_write(grant.service().clone(), call, Reply::Lease(reply));
+            }
+            // The lease may have been lost with its home, and still be listed.
+            (Ok(LeaseReply::Unknown), Some(key)) => {
+                let reply = Reply::Lease(LeaseReply::Unknown);
+                let Ok(id) = self.open(
+                    ClientKind::Lease(Box::new(key.client().clone())),
+                    peer,
+                    peer,
+                ) else {
+                    return self.respond(call, Ok(reply));
+                };
+                let request = self.end_grace(id, &grant, &key.register_id());
+                self.await_result(id, request, Pending::Call(call, reply));
+                self.close(id, SocketEndedBy::Peer);
+            }
+            (result, _) => self.respond(call, result.map(Reply::Lease)),
+        }
+    }
+
+    fn send_lease(&mut self, route: LeaseRoute, message: Box<LeaseMessage>) {
+        if self.leases.outgoing.len() < limits::LEASE_OUTBOX_MESSAGES_MAX {
+            self.leases.outgoing.push((route, message));
+        }
+    }
+
+    fn publish_lease(
+        &mut self,
+        key: &LeaseKey,
+        holder: &Caller,
+        text: &str,
+        cause: Cause,
+    ) -> Result<u32, Refusal> {
+        let grant = self
+            .options
+            .guard
+            .authorize(holder, Permission::Publish, key.service())?;
+        let (id, name) = (
+            self.lease_connection(key.client(), holder)?,
+            key.register_id(),
+        );
+        self.explain_publish(id, &grant, &name, cause);
+        Ok(self.publish(id, &grant, &name, text)?)
+    }
+
+    pub(super) fn on_lease_published(&mut self, id: ConnectId, number: u64, outcome: Outcome) {
+        let result = match outcome {
+            _ if self.connections.get(id).is_none() => Err(PublishError::Refused(closed())),
+            Ok(()) => Ok(()),
+            Err(reason @ RefusalReason::Unconfirmed) => {
+                Err(PublishError::Unconfirmed(reason.into()))
+            }
+            Err(reason @ RefusalReason::Superseded { .. }) => {
+                Err(PublishError::Superseded(reason.into()))
+            }
+            Err(reason) => Err(PublishError::Refused(reason.into())),
+        };
+        self.on_lease_event(LeaseEvent::Published(number, result));
+    }
+
+    /// Has the session publish a lease again if it is not listed.
+    fn check_listed(&mut self, key: &LeaseKey, holder: &Caller, text: &str) -> Option<u32> {
+        let (id, grant) = self.registration_of(key, holder)?;
+        let connection = self.connections.get(id);
+        let connection =
+            connection.filter(|it| it.events.len() < limits::LEASE_CHECK_BACKLOG_MAX)?;
+        let session_id = connection
+            .grants
+            .publisher(&grant, &key.register_id())?
+            .session_id
+            .clone();
+        let (number, boxes) = (self.next_number(), [text].into_iter().collect());
+        let request = self.submit(id, number, key.service(), session_id, |info| {
+            ClientRequest::CheckLease(info, boxes)
+        });
+        request.ok()
+    }
+
+    /// The connection and the grant of a lease. A registration that has lost either has ended.
+    fn registration_of(&self, key: &LeaseKey, holder: &Caller) -> Option<(ConnectId, Grant)> {
+        let grant = self
+            .options
+            .guard
+            .authorize(holder, Permission::Publish, key.service());
+        self.leases
+            .connections
+            .get(key.client())
+            .copied()
+            .zip(grant.ok())
+    }
+
+    /// The connection of a client. It has the address of the caller that needed it first.
+    fn lease_connection(
+        &mut self,
+        client: &LeaseClient,
+        caller: &Caller,
+    ) -> Result<ConnectId, Refusal> {
+        if let Some(&id) = self.leases.connections.get(client) {
+            return Ok(id);
+        }
+        let id = self.open(
+            ClientKind::Lease(Box::new(client.clone())),
+            caller.peer,
+            caller.peer,
+        )?;
+        self.leases.connections.insert(client.clone(), id);
+        Ok(id)
+    }
+
+    pub(super) fn on_lease_connection_closed(&mut self, id: ConnectId, client: LeaseClient) {
+        // The machine has forgotten a connection that it closed itself.
+        if self.leases.connections.get(&client) == Some(&id) {
+            self.leases.connections.remove(&client);
+            self.on_lease_event(LeaseEvent::Closed(client));
+        }
+    }
+}

@@ -1,0 +1,334 @@
+//! The calls that are answered with a list.
+//!
+//! Each waits for the next list of its own subscription, and a query subscribes until then. A barrier
+//! goes ahead of the subscription, and gives the lowest version that includes what this node has
+//! acknowledged. A list that comes too early is skipped, and asked for again.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use smallvec::SmallVec;
+
+use crate::gateway::{Grant, ListFormat, Refusal, RefusalKind};
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
+use crate::model::version::DatumVersion;
+use crate::protocol::nacos::InstanceFilter;
+use crate::session::Event;
+use crate::session::core_message::{Barrier, BarrierKind};
+use crate::support::tables::{Seed, SeededMap};
+
+use super::connection::SubscriptionId;
+use super::requests::Outcome;
+use super::{GatewayHost, GatewayTable, Reply};
+
+/// Which lists of its subscription a call wants pushed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ListCallKind {
+    /// None. A query may have a filter that the client's cache does not expect.
+    Query,
+    /// Those after the response.
+    Poll,
+    /// All. After a reconnect, the client discards the response and relies on the push.
+    Subscribe,
+    /// All. The call is answered when the subscription is accepted, and only delays the first push.
+    Watch,
+}
+
+/// The calls in progress, by the number of their request. The clients' concurrent calls bound them.
+pub(super) struct ListCalls<C> {
+    calls: SeededMap<u32, ListCall<C>>,
+    /// When the accepted calls are checked next.
+    checks: VecDeque<(Instant, u32)>,
+}
+
+struct ListCall<C> {
+    /// `None` once it is answered.
+    call: Option<C>,
+    kind: ListCallKind,
+    connection: ConnectId,
+    grant: Grant,
+    name: RegisterId,
+    format: ListFormat,
+    /// The lowest version that it takes. `None` until the barrier has passed.
+    floor: Option<DatumVersion>,
+    /// The version of the last list that it did not take.
+    skipped: Option<DatumVersion>,
+    /// Timeouts count checks and not time, so that a stall of the core fails no call.
+    checks: u32,
+}
+
+impl<C> ListCalls<C> {
+    pub(super) fn new(seed: Seed) -> Self {
+        Self {
+            calls: seed.map(),
+            checks: VecDeque::new(),
+        }
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.checks.front().map(|&(at, _)| at)
+    }
+
+    fn check_later(&mut self, now: Instant, number: u32) {
+        // Bounded by the calls of one interval.
+        self.checks
+            .push_back((now + limits::LIST_CALL_CHECK_INTERVAL, number));
+    }
+}
+
+impl<H: GatewayHost> GatewayTable<H> {
+    /// Returns the current list of the grant's service.
+    pub fn query(&mut self, id: ConnectId, grant: &Grant, filter: InstanceFilter, call: H::Call) {
+        let number = self.next_number();
+        let name = RegisterId::new(&format!("{}?{number}", self.name_of(id)));
+        self.begin_list_call(
+            id,
+            grant,
+            name,
+            ListFormat::Instances(filter),
+            ListCallKind::Query,
+            call,
+        );
+    }
+
+    /// Subscribes a gRPC client and returns the current list, even if an overlapping call unsubscribes.
+    pub fn subscribe(
+        &mut self,
+        id: ConnectId,
+        grant: &Grant,
+        filter: InstanceFilter,
+        call: H::Call,
+    ) {
+        let name = self.subscription_name(id, &filter.clusters);
+        self.begin_list_call(
+            id,
+            grant,
+            name,
+            ListFormat::Instances(filter),
+            ListCallKind::Subscribe,
+            call,
+        );
+    }
+
+    /// Ends such a subscription.
+    pub fn unsubscribe(&mut self, id: ConnectId, service: &DataInfoId, clusters: &str) {
+        self.remove_subscription(id, service, &self.subscription_name(id, clusters));
+    }
+
+    /// Subscribes to the lists of the `/v1` API. All of them are pushed, the first one too.
+    pub fn watch(&mut self, id: ConnectId, grant: &Grant, name: RegisterId, call: H::Call) {
+        self.begin_list_call(id, grant, name, ListFormat::Json, ListCallKind::Watch, call);
+    }
+
+    fn subscription_name(&self, id: ConnectId, clusters: &str) -> RegisterId {
+        RegisterId::new(&format!("{}#{clusters}", self.name_of(id)))
+    }
+
+    pub(super) fn begin_list_call(
+        &mut self,
+        id: ConnectId,
+        grant: &Grant,
+        name: RegisterId,
+        format: ListFormat,
+        kind: ListCallKind,
+        call: H::Call,
+    ) {
+        let number = self.next_number();
+        self.send_barrier(id, number, grant.service().clone());
+        if let Err(reason) = self.add_subscription(id, number, grant, &name, format.clone()) {
+            return self.respond(call, Err(reason.into()));
+        }
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection
+                .calls
+                .insert(((grant.service().clone(), name.clone()), number));
+        }
+        let call = ListCall {
+            call: Some(call),
+            kind,
+            connection: id,
+            grant: grant.clone(),
+            name,
+            format,
+            floor: None,
+            skipped: None,
+            checks: 0,
+        };
+        self.lists.calls.insert(number, call);
+    }
+
+    fn send_barrier(&mut self, id: ConnectId, number: u32, service: DataInfoId) {
+        let kind = BarrierKind::Read;
+        self.connections.send(
+            id,
+            Event::Barrier(Barrier {
+                number,
+                service,
+                kind,
+            }),
+        );
+    }
+
+    /// Handles the session's answer to request `number`, if that belongs to a call.
+    pub(super) fn on_subscribed(&mut self, number: u32, outcome: Outcome) {
+        let Some(call) = self.lists.calls.get_mut(&number) else {
+            return;
+        };
+        if let Err(reason) = outcome {
+            return self.fail_list_call(number, reason.into());
+        }
+        if let Some(call) = call.call.take_if(|_| call.kind == ListCallKind::Watch) {
+            self.respond(call, Ok(Reply::Done));
+        }
+        self.lists.check_later(self.now.monotonic, number);
+    }
+
+    /// Returns false if there is no such call.
+    pub(super) fn set_floor(&mut self, number: u32, version: DatumVersion) -> bool {
+        let Some(call) = self.lists.calls.get_mut(&number) else {
+            return false;
+        };
+        call.floor = Some(call.floor.map_or(version, |it| it.min(version)));
+        if call.skipped >= call.floor {
+            self.ask_again(number);
+        }
+        true
+    }
+
+    fn ask_again(&mut self, number: u32) {
+        if let Some(call) = self.lists.calls.get_mut(&number)
+            && call.skipped.take().is_some()
+        {
+            let (id, grant, name) = (call.connection, call.grant.clone(), call.name.clone());
+            self.push_again(id, grant.service(), &name);
+        }
+    }
+
+    /// Answers the calls that wait for this list, and returns whether it must be pushed too. Every
+    /// call takes a list that `is_final`.
+    pub(super) fn offer_list(
+        &mut self,
+        id: ConnectId,
+        subscription: SubscriptionId,
+        version: DatumVersion,
+        is_final: bool,
+        list: &Bytes,
+    ) -> bool {
+        let numbers = self.calls_of(id, &subscription);
+        let (mut is_pushed, mut is_stored) = (numbers.is_empty(), false);
+        for number in numbers {
+            let Some(call) = self.lists.calls.get_mut(&number) else {
+                continue;
+            };
+            if !is_final && call.floor.is_none_or(|floor| version < floor) {
+                call.skipped = Some(version);
+                continue;
+            }
+            is_stored |= call.kind == ListCallKind::Subscribe;
+            is_pushed |= is_stored || call.kind == ListCallKind::Watch;
+            let result = (!list.is_empty()).then(|| Reply::List(list.clone()));
+            if let Some(call) = self.end_list_call(number).and_then(|it| it.call) {
+                self.respond(call, result.ok_or_else(too_large));
+            }
+        }
+        if let Some(connection) = self.connections.get_mut(id).filter(|_| is_pushed) {
+            connection
+                .repeats
+                .on_list(self.now.monotonic, subscription, version, is_stored);
+        }
+        is_pushed
+    }
+
+    /// No list will come for the calls of a subscription that has ended, so they become queries.
+    pub(super) fn on_unsubscribed(&mut self, id: ConnectId, subscription: &SubscriptionId) {
+        for number in self.calls_of(id, subscription) {
+            match self.end_list_call(number) {
+                Some(ListCall {
+                    call: Some(call),
+                    format: ListFormat::Instances(filter),
+                    grant,
+                    ..
+                }) => {
+                    self.query(id, &grant, filter, call);
+                }
+                Some(ListCall {
+                    call: Some(call), ..
+                }) => self.respond(call, Ok(Reply::Done)),
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn handle_list_timeouts(&mut self) {
+        let now = self.now.monotonic;
+        while let Some((_, number)) = self.lists.checks.pop_front_if(|(at, _)| *at <= now) {
+            let Some(call) = self.lists.calls.get_mut(&number) else {
+                continue;
+            };
+            call.checks += 1;
+            let waited = limits::LIST_CALL_CHECK_INTERVAL * call.checks;
+            if waited >= limits::NACOS_LIST_TIMEOUT {
+                let message = "instance list not available yet; retry";
+                self.fail_list_call(number, Refusal::new(RefusalKind::Unavailable, message));
+                continue;
+            }
+            if waited >= limits::READ_BARRIER_TIMEOUT {
+                // The owner is out of reach, and the last known list is the best there is.
+                call.floor = Some(DatumVersion::new(0));
+            } else {
+                // The request for the version may be lost, or a new owner may have a lower one.
+                let (id, service) = (call.connection, call.grant.service().clone());
+                self.send_barrier(id, number, service);
+            }
+            // A client that is behind with its pushes gets only first lists.
+            self.ask_again(number);
+            self.lists.check_later(now, number);
+        }
+    }
+
+    pub(super) fn fail_list_call(&mut self, number: u32, refusal: Refusal) {
+        if let Some(call) = self.end_list_call(number).and_then(|it| it.call) {
+            self.respond(call, Err(refusal));
+        }
+    }
+
+    fn end_list_call(&mut self, number: u32) -> Option<ListCall<H::Call>> {
+        let ListCalls { calls, checks } = &mut self.lists;
+        let call = calls.remove(&number)?;
+        while checks
+            .pop_front_if(|(_, it)| !calls.contains_key(it))
+            .is_some()
+        {}
+        let service = call.grant.service();
+        if let Some(connection) = self.connections.get_mut(call.connection) {
+            connection
+                .calls
+                .remove(&((service.clone(), call.name.clone()), number));
+            if connection.calls.is_empty() {
+                // An emptied set keeps a node, and most connections are idle.
+                connection.calls = BTreeSet::new();
+            }
+        }
+        if call.kind == ListCallKind::Query {
+            self.remove_subscription(call.connection, service, &call.name);
+        }
+        Some(call)
+    }
+
+    fn calls_of(&self, id: ConnectId, subscription: &SubscriptionId) -> SmallVec<[u32; 4]> {
+        let Some(connection) = self.connections.get(id).filter(|it| !it.calls.is_empty()) else {
+            return SmallVec::new();
+        };
+        let calls = connection
+            .calls
+            .range((subscription.clone(), 0)..=(subscription.clone(), u32::MAX));
+        calls.map(|&(_, number)| number).collect()
+    }
+}
+
+fn too_large() -> Refusal {
+    let message = "the list of this service exceeds [session] list_bytes_max";
+    Refusal::new(RefusalKind::Unavailable, message)
+}

@@ -1,0 +1,154 @@
+//! Probes idle clients, and asks clients to move to another node.
+//!
+//! A client with a connection moves when it is closed. The others have to be refused, so for a while
+//! the front ends answer their repeated requests with 503: heartbeats, renewals, and polls for a list
+//! that they have. Those requests still count, and first requests are served, so a client that
+//! reaches no other node loses nothing.
+
+use crate::gateway::leases::LeaseEvent;
+use crate::gateway::{Refusal, RefusalKind};
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::closing::{CloseReason, SocketEndedBy};
+use crate::model::names::ConnectId;
+
+use super::{ClientKind, GatewayEffect, GatewayHost, GatewayTable};
+
+/// What has happened to this core and its node.
+#[derive(Debug, Default)]
+pub(super) struct NodeCondition {
+    stalled_at: Option<Instant>,
+    asked_to_move_at: Option<Instant>,
+    /// The node is isolated, and other session nodes may be up.
+    is_cut_off: bool,
+    pub(super) is_stopping: bool,
+}
+
+impl NodeCondition {
+    /// Whether a client that disconnects now may have timed out because of a stall.
+    pub(super) fn has_stalled(&self, now: Instant) -> bool {
+        self.stalled_at
+            .is_some_and(|at| now < at + limits::CATCH_UP_MAX)
+    }
+
+    fn moving_since(&self, now: Instant) -> Option<Instant> {
+        self.asked_to_move_at
+            .filter(|&at| now < at + limits::HTTP_MOVE_PERIOD)
+    }
+
+    /// Refuses a client's first request after it was asked to move.
+    pub(super) fn refuse_once_if_moving(
+        &self,
+        now: Instant,
+        previous_at: Instant,
+    ) -> Result<(), Refusal> {
+        refuse_if(self.moving_since(now).is_some_and(|at| previous_at < at))
+    }
+}
+
+impl<H: GatewayHost> GatewayTable<H> {
+    /// Records that a gRPC client has sent something.
+    pub fn mark_active(&mut self, id: ConnectId) {
+        if let Some(connection) = self
+            .connections
+            .get_mut(id)
+            .filter(|it| it.kind == ClientKind::Grpc)
+        {
+            (connection.active_at, connection.probed_at) = (self.now.monotonic, None);
+        }
+    }
+
+    /// When a client was last heard. One without a socket counts as active for as long as it exists.
+    pub fn active_at(&self, id: ConnectId) -> Option<Instant> {
+        let connection = self.connections.get(id)?;
+        Some(match connection.kind {
+            ClientKind::Grpc => connection.active_at,
+            _ => self.now.monotonic,
+        })
+    }
+
+    /// Records that a client was told to use another node. It is disconnected shortly afterwards.
+    pub fn on_redirected(&mut self, id: ConnectId) {
+        match self
+            .connections
+            .get_mut(id)
+            .filter(|it| it.kind == ClientKind::Grpc)
+        {
+            Some(it) => {
+                it.redirect_deadline = Some(self.now.monotonic + limits::NACOS_PROBE_TIMEOUT)
+            }
+            None => self.close(id, SocketEndedBy::Us(CloseReason::Drain)),
+        }
+    }
+
+    /// Restarts all idle timers after a stall, during which this core could not read from its clients.
+    pub fn on_stall(&mut self) {
+        self.condition.stalled_at = Some(self.now.monotonic);
+        for id in Vec::from_iter(self.connection_ids()) {
+            self.mark_active(id);
+        }
+        self.on_lease_event(LeaseEvent::Stalled);
+    }
+
+    /// Starts refusing the repeated requests of clients without a connection.
+    pub fn ask_to_move(&mut self) {
+        self.condition.asked_to_move_at = Some(self.now.monotonic);
+        self.on_lease_event(LeaseEvent::AskedToMove);
+    }
+
+    /// Records whether the node is isolated while other session nodes may be up.
+    pub fn set_cut_off(&mut self, is_cut_off: bool) {
+        self.condition.is_cut_off = is_cut_off;
+        self.on_lease_event(LeaseEvent::CutOff(is_cut_off));
+    }
+
+    /// Takes over no more leases or persistent instances, because the node is shutting down.
+    pub fn stop(&mut self) {
+        self.condition.is_stopping = true;
+        self.on_lease_event(LeaseEvent::Stopping);
+    }
+
+    /// Refuses a repeated request while clients are asked to move.
+    pub fn refuse_if_moving(&self) -> Result<(), Refusal> {
+        refuse_if(self.condition.moving_since(self.now.monotonic).is_some())
+    }
+
+    /// Refuses a renewal that the other nodes would miss. Many clients pick a node for each request,
+    /// so this lasts as long as the partition.
+    pub fn refuse_if_cut_off(&self) -> Result<(), Refusal> {
+        refuse_if(self.condition.is_cut_off)
+    }
+
+    /// Probes an idle client, and closes one that does not answer or has ignored a redirect.
+    pub(super) fn check_liveness(&mut self, id: ConnectId) {
+        let now = self.now.monotonic;
+        let Some(connection) = self
+            .connections
+            .open_mut(id)
+            .filter(|it| it.kind == ClientKind::Grpc)
+        else {
+            return;
+        };
+        match connection.probed_at {
+            _ if connection.redirect_deadline.is_some_and(|at| at <= now) => {
+                self.close(id, SocketEndedBy::Us(CloseReason::Drain));
+            }
+            Some(at) if now.since(at) >= limits::NACOS_PROBE_TIMEOUT => {
+                self.close(id, SocketEndedBy::Silent)
+            }
+            None if now.since(connection.active_at) >= limits::NACOS_IDLE_TIMEOUT => {
+                connection.probed_at = Some(now);
+                self.emit(GatewayEffect::Probe(id));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn refuse_if(is_refused: bool) -> Result<(), Refusal> {
+    if is_refused {
+        let reason = "this node is not ready; use another node";
+        return Err(Refusal::new(RefusalKind::Unavailable, reason));
+    }
+    Ok(())
+}

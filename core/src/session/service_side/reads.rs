@@ -1,0 +1,158 @@
+//! Finds the lowest version that a read may return, so that it includes what this node has acknowledged.
+//!
+//! An owner confirms a change before it sends the new list, which waits for the journal. So the first read
+//! after a write asks the owner for its version. A service that is not watched needs no such request, because
+//! its list is requested after the write.
+
+use std::collections::BTreeMap;
+
+use crate::cluster::exchange::{ToData, Token};
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::names::{CoreId, DataInfoId};
+use crate::model::version::DatumVersion;
+use crate::session::core_message::{Barrier, BarrierKind, ToSocket};
+
+use super::ServiceHandler;
+
+/// The recent writes to watched services, and the reads that wait for an owner.
+#[derive(Debug, Default)]
+pub(super) struct Reads {
+    /// Writes are recorded from the first barrier on, so a core with only Bolt clients records none.
+    used_since: Option<Instant>,
+    /// Bounded by the services that were watched within two `READ_BARRIER_TIMEOUT`s.
+    writes: BTreeMap<DataInfoId, RecentWrite>,
+    /// Bounded by the barriers of that time.
+    requests: BTreeMap<Token, VersionRequest>,
+    last_token: u64,
+    expires_at: Instant,
+}
+
+#[derive(Debug)]
+struct RecentWrite {
+    until: Instant,
+    /// The last request that was sent before the write.
+    after: Token,
+    /// A version that includes the write.
+    version: Option<DatumVersion>,
+}
+
+#[derive(Debug)]
+struct VersionRequest {
+    until: Instant,
+    core: CoreId,
+    number: u32,
+}
+
+impl Reads {
+    #[inline]
+    pub(super) fn is_used(&self) -> bool {
+        self.used_since.is_some()
+    }
+
+    fn record_write(&mut self, now: Instant, service: DataInfoId) {
+        if self.expires_at <= now {
+            self.expires_at = now + limits::READ_BARRIER_TIMEOUT;
+            self.writes.retain(|_, it| now < it.until);
+            self.requests.retain(|_, it| now < it.until);
+        }
+        let write = RecentWrite {
+            until: now + limits::READ_BARRIER_TIMEOUT,
+            after: Token(self.last_token),
+            version: None,
+        };
+        self.writes.insert(service, write);
+    }
+
+    /// A version that includes the recent writes, or `None` if only the owner knows one.
+    fn written_version(&self, now: Instant, service: &DataInfoId) -> Option<DatumVersion> {
+        match self.writes.get(service).filter(|it| now < it.until) {
+            Some(write) => write.version,
+            None if self.used_since? + limits::READ_BARRIER_TIMEOUT > now => None,
+            None => Some(DatumVersion::UNKNOWN),
+        }
+    }
+}
+
+impl ServiceHandler<'_> {
+    /// Records the write that an owner has just confirmed.
+    #[inline(never)]
+    pub(super) fn note_confirmed(&mut self, token: Token) {
+        let side = &mut *self.side;
+        let service = side.registrations.awaited_service(token);
+        if let Some(service) = service.filter(|it| side.interests.is_watched(it)) {
+            side.reads.record_write(self.now.monotonic, service.clone());
+        }
+    }
+
+    pub(super) fn on_barrier(&mut self, core: CoreId, barrier: Barrier) {
+        let Barrier {
+            number,
+            service,
+            kind,
+        } = barrier;
+        let now = self.now.monotonic;
+        self.side.reads.used_since.get_or_insert(now);
+        // A degraded list shows a change before its client is answered.
+        let follows_owner = self.side.interests.is_watched(&service)
+            && !self.side.degraded.slots.contains(&service);
+        let written = match kind {
+            _ if !follows_owner => Some(DatumVersion::UNKNOWN),
+            BarrierKind::Read => self.side.reads.written_version(now, &service),
+            BarrierKind::Write => {
+                self.side.reads.record_write(now, service.clone());
+                Some(DatumVersion::UNKNOWN)
+            }
+        };
+        if written.is_some()
+            || self
+                .cluster()
+                .is_some_and(|it| !it.owner_supports(&service, 6))
+        {
+            return self.pass_barrier(core, number, &service, written);
+        }
+        let reads = &mut self.side.reads;
+        reads.last_token += 1;
+        let (token, until) = (Token(reads.last_token), now + limits::READ_BARRIER_TIMEOUT);
+        reads.requests.insert(
+            token,
+            VersionRequest {
+                until,
+                core,
+                number,
+            },
+        );
+        self.send_to_owner(ToData::Version {
+            data_info_id: service,
+            token,
+        });
+    }
+
+    pub(super) fn on_version(&mut self, service: &DataInfoId, token: Token, version: DatumVersion) {
+        let reads = &mut self.side.reads;
+        let Some(VersionRequest { core, number, .. }) = reads.requests.remove(&token) else {
+            return;
+        };
+        if let Some(write) = reads.writes.get_mut(service).filter(|it| it.after < token) {
+            write.version = Some(version);
+        }
+        self.pass_barrier(core, number, service, Some(version));
+    }
+
+    fn pass_barrier(
+        &mut self,
+        core: CoreId,
+        number: u32,
+        service: &DataInfoId,
+        written: Option<DatumVersion>,
+    ) {
+        // The cached body of a long list can be older than the view.
+        let shown = self.side.interests.shown(service).map(|it| it.version);
+        let overridden = self.side.refreshes.outdated(self.now.monotonic, service);
+        let version = written
+            .max(shown)
+            .max(overridden.map(DatumVersion::successor));
+        let version = version.unwrap_or(DatumVersion::UNKNOWN);
+        self.send_to_socket(core, ToSocket::BarrierPassed { number, version });
+    }
+}

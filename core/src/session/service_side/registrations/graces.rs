@@ -1,0 +1,70 @@
+//! The closed connections whose publishers stay while their clients reconnect.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::names::ConnectId;
+
+/// Bounded by the stored publishers: only a connection that has some gets a grace period.
+#[derive(Debug)]
+pub(super) struct Graces {
+    period: Duration,
+    closed: BTreeSet<ConnectId>,
+    /// Those whose grace period runs, by its end.
+    running: VecDeque<(Instant, ConnectId)>,
+    /// The node is shutting down. Its clients move to other nodes, so no grace period ends.
+    is_draining: bool,
+}
+
+impl Graces {
+    pub(super) fn new(period: Duration) -> Self {
+        Self {
+            period,
+            closed: BTreeSet::new(),
+            running: VecDeque::new(),
+            is_draining: false,
+        }
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_draining
+    }
+
+    pub(super) fn contains(&self, connection: ConnectId) -> bool {
+        self.closed.contains(&connection)
+    }
+
+    pub(super) fn running(&self) -> impl Iterator<Item = ConnectId> {
+        self.running.iter().map(|&(_, connection)| connection)
+    }
+
+    pub(super) fn begin(&mut self, now: Instant, connection: ConnectId) {
+        self.closed.insert(connection);
+        if self.is_draining {
+            return;
+        }
+        let ends_at = match connection.is_gateway() {
+            true => now + self.period.max(limits::NACOS_GRACE_MIN),
+            false => now + self.period,
+        };
+        let position = self.running.partition_point(|&(at, _)| at <= ends_at);
+        self.running.insert(position, (ends_at, connection));
+    }
+
+    pub(super) fn drain(&mut self) {
+        self.is_draining = true;
+        self.running.clear();
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.running.front().map(|&(at, _)| at)
+    }
+
+    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<ConnectId> {
+        let (_, connection) = self.running.pop_front_if(|(at, _)| *at <= now)?;
+        self.closed.remove(&connection);
+        Some(connection)
+    }
+}

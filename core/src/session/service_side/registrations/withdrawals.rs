@@ -1,0 +1,82 @@
+//! Ends the claims of clients whose protocol has no versions.
+
+use crate::cluster::exchange::{Removal, Token};
+use crate::history::Cause;
+use crate::model::names::{DataInfoId, RegisterId};
+use crate::model::publisher::{Holder, Precedence};
+use crate::session::core_message::CountChange;
+
+use super::SessionRegistrations;
+use super::pending::{PendingResponse, RegistrationAction};
+
+impl SessionRegistrations {
+    /// Withdraws one connection's claim on an id. A claim of another connection takes over in the
+    /// same change. A deregistration is answered when the owner has it.
+    pub(in crate::session::service_side) fn withdraw(
+        &mut self,
+        mut pending: PendingResponse,
+        service: DataInfoId,
+        holder: Holder,
+        cause: Cause,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        let (connect_id, id) = (holder.connect_id, pending.register_id.clone());
+        let claims = self.ledger.claim_count(connect_id);
+        self.ledger.unindex_claim(connect_id, &service, &id);
+        if self.ledger.claim_count(connect_id) < claims {
+            pending.count_change = CountChange::Removed;
+        }
+        if cause != Cause::Deregistered {
+            actions.push(pending.accepted());
+            self.remove_claim(connect_id, service, id, cause.into(), actions);
+            return;
+        }
+        let closed = self.end_graces(&service, &id, None, actions);
+        let own = self.remove_claim(
+            connect_id,
+            service.clone(),
+            id.clone(),
+            cause.into(),
+            actions,
+        );
+        if let Some(change) = own.or(closed).and_then(|token| self.changes.find(token)) {
+            change.pending = Some(pending);
+        } else if self.ledger.find(&service, &id).is_some() {
+            actions.push(pending.accepted());
+        } else {
+            // The client may have registered at another node, and lost it.
+            let removal = Removal {
+                holder,
+                precedence: Precedence::UNCLAIMED,
+                may_return: false,
+                successor: None,
+            };
+            self.send_removal(service, id, removal, Some(pending), actions);
+        }
+    }
+
+    /// Removes the claims of closed connections on an id, up to a precedence if there is one. Returns
+    /// the last change that this sends to the owner.
+    pub(in crate::session::service_side) fn end_graces(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+        through: Option<Precedence>,
+        actions: &mut Vec<RegistrationAction>,
+    ) -> Option<Token> {
+        let claims = self.ledger.find(service, id)?.claims();
+        let older = claims.filter(|it| through.is_none_or(|through| it.precedence <= through));
+        let closed = older
+            .map(|it| it.holder.connect_id)
+            .filter(|&it| self.graces.contains(it));
+        let mut last = None;
+        for connection in Vec::from_iter(closed) {
+            self.ledger.unindex_claim(connection, service, id);
+            let ending = Cause::Deregistered.into();
+            last = self
+                .remove_claim(connection, service.clone(), id.clone(), ending, actions)
+                .or(last);
+        }
+        last
+    }
+}

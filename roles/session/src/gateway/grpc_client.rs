@@ -1,0 +1,143 @@
+//! What only a gRPC connection has: its send queue, its credentials and its setup.
+
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use rollcall_base::config::redaction::redact_echo;
+use rollcall_core::gateway::{ConnectionIdentity, Protocol, Refusal, RefusalKind};
+use rollcall_core::gateway_table::CallResult;
+use rollcall_core::limits;
+use rollcall_core::model::names::{ConnectId, DataInfoId};
+use rollcall_core::protocol::nacos::response::NacosResponse;
+use rollcall_core::protocol::nacos::service_info;
+use rollcall_core::query::ClientInfo;
+use rollcall_io::grpc::GrpcSendQueue;
+use rollcall_io::net::{AppPermit, CloseReason, SocketEndedBy};
+
+use super::{Gateway, Outlet};
+
+/// A Nacos gRPC client.
+pub struct GrpcClient {
+    pub(crate) id: ConnectId,
+    pub(crate) peer: SocketAddr,
+    pub(crate) outbox: Rc<GrpcSendQueue>,
+    /// The keys and the certificate that it has authenticated with.
+    pub(super) identity: RefCell<ConnectionIdentity>,
+    pub(super) has_operator_certificate: Cell<bool>,
+    /// The version and labels that it has announced.
+    pub(crate) client_info: RefCell<ClientInfo>,
+    /// Counts it against the limit of its application.
+    pub(crate) app_permit: RefCell<Option<AppPermit>>,
+}
+
+/// The stream of a unary call that has no response yet.
+pub(crate) struct GrpcStream {
+    pub(crate) client: Rc<GrpcClient>,
+    pub(crate) number: u32,
+    pub(crate) request_id: String,
+}
+
+/// A call that the table answers.
+pub(crate) struct GrpcCall(pub(crate) GrpcStream, pub(crate) ResponseKind);
+
+/// The type of a call's response.
+pub(crate) enum ResponseKind {
+    Published {
+        operation: String,
+        is_batch: bool,
+    },
+    Subscribed,
+    /// Clients need a list of this service even if none is available.
+    Unsubscribed(DataInfoId),
+    Queried,
+}
+
+impl GrpcCall {
+    pub(super) fn respond(self, gateway: &Gateway, result: CallResult) {
+        let Self(stream, kind) = self;
+        let list = result.map(|reply| reply.into_list());
+        let response = match kind {
+            ResponseKind::Published {
+                operation,
+                is_batch,
+            } => list.map(|_| NacosResponse::Published {
+                operation,
+                is_batch,
+            }),
+            ResponseKind::Subscribed => list.map(NacosResponse::Subscribed),
+            ResponseKind::Unsubscribed(service) => {
+                let empty = |_| service_info::encode_empty(&service, 0).into();
+                Ok(NacosResponse::Subscribed(list.unwrap_or_else(empty)))
+            }
+            ResponseKind::Queried => list.map(NacosResponse::Queried),
+        };
+        stream.respond(gateway, response);
+    }
+}
+
+impl GrpcStream {
+    pub(crate) fn respond(self, gateway: &Gateway, response: Result<NacosResponse, Refusal>) {
+        match response {
+            Ok(response) => self
+                .client
+                .outbox
+                .respond(self.number, response.encode(&self.request_id)),
+            Err(refusal) => self.refuse(gateway, error_code(refusal.kind), &refusal),
+        }
+    }
+
+    pub(crate) fn refuse(self, gateway: &Gateway, code: u16, refusal: &Refusal) {
+        gateway.refuse(Protocol::NacosGrpc, self.client.peer, refusal);
+        let message = redact_echo(&refusal.message);
+        self.respond(gateway, Ok(NacosResponse::Refused { code, message }));
+    }
+}
+
+/// The Nacos error code of a refusal.
+fn error_code(kind: RefusalKind) -> u16 {
+    match kind {
+        RefusalKind::Malformed | RefusalKind::TooLarge => 400,
+        RefusalKind::Denied | RefusalKind::Throttled => 403,
+        RefusalKind::NotFound => 404,
+        RefusalKind::Busy | RefusalKind::Unavailable => 500,
+    }
+}
+
+impl Gateway {
+    pub(crate) fn open_grpc(
+        &self,
+        peer: SocketAddr,
+        local: SocketAddr,
+        outbox: Rc<GrpcSendQueue>,
+    ) -> Rc<GrpcClient> {
+        self.update(|table| {
+            let client = Rc::new(GrpcClient {
+                id: table.open_grpc(peer, local),
+                peer,
+                outbox,
+                identity: RefCell::default(),
+                has_operator_certificate: Cell::default(),
+                client_info: RefCell::default(),
+                app_permit: RefCell::default(),
+            });
+            table
+                .host
+                .insert(client.id, Outlet::Grpc(Rc::clone(&client)));
+            client
+        })
+    }
+
+    pub(crate) fn grpc_client(&self, id: ConnectId) -> Option<Rc<GrpcClient>> {
+        self.table.borrow().host.grpc(id).cloned()
+    }
+
+    /// Closes the connections of the clients that have stopped reading.
+    pub(crate) fn close_stalled(&self) {
+        for client in self.table.borrow().host.grpc_clients() {
+            if client.outbox.stalled_for() > limits::WRITE_STALL_MAX {
+                client.outbox.close(SocketEndedBy::Us(CloseReason::Stalled));
+            }
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! Where the lists of each gateway connection go: a gRPC stream, a UDP socket, or this process.
+
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_channel::oneshot;
+use rollcall_core::gateway_table::{GatewayHost, ListUpdate};
+use rollcall_core::model::names::ConnectId;
+use rollcall_core::protocol::nacos::{datagram, response, service_info};
+use rollcall_core::support::tables::{Seed, SeededMap};
+use rollcall_io::datagrams::ConnectedUdpSocket;
+use rollcall_io::http::HttpRequest;
+use rollcall_io::net::{Admission, ConnectionPermit, AppPermit};
+
+use super::calls::Call;
+use super::{Gateway, GrpcClient};
+
+/// The two addresses of a client connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Endpoints {
+    /// The client's address.
+    pub(crate) peer: SocketAddr,
+    /// The address of this node that the client connected to.
+    pub(crate) local: SocketAddr,
+}
+
+impl Endpoints {
+    /// The endpoints of the connection that carried an HTTP request.
+    pub(crate) fn of(request: &HttpRequest) -> Self {
+        Self {
+            peer: request.peer,
+            local: request.local,
+        }
+    }
+}
+
+/// Receives the lists of a connection within the process.
+pub(crate) trait ListSink {
+    /// Receives the newest list of a service. Returns true to acknowledge it at once, so that the
+    /// next one can follow.
+    fn on_list(&self, list: ListUpdate) -> bool;
+    /// Called when the connection has ended and no more lists will come.
+    fn on_closed(&self);
+}
+
+#[derive(Clone)]
+pub(crate) enum Outlet {
+    Grpc(Rc<GrpcClient>),
+    Udp {
+        socket: Rc<ConnectedUdpSocket>,
+        /// Its drop ends the task that receives the acknowledgements.
+        _receiver: Rc<oneshot::Sender<()>>,
+    },
+    Sink(Rc<dyn ListSink>),
+}
+
+/// The outlets of the connections that have one.
+pub(crate) struct Outlets {
+    admission: Arc<Admission>,
+    by_id: SeededMap<ConnectId, Outlet>,
+}
+
+impl Outlets {
+    pub(super) fn new(admission: Arc<Admission>, seed: Seed) -> Self {
+        Self {
+            admission,
+            by_id: seed.map(),
+        }
+    }
+
+    pub(crate) fn insert(&mut self, id: ConnectId, outlet: Outlet) {
+        self.by_id.insert(id, outlet);
+    }
+
+    pub(super) fn grpc(&self, id: ConnectId) -> Option<&Rc<GrpcClient>> {
+        match self.by_id.get(&id)? {
+            Outlet::Grpc(client) => Some(client),
+            Outlet::Udp { .. } | Outlet::Sink(_) => None,
+        }
+    }
+
+    pub(super) fn grpc_clients(&self) -> impl Iterator<Item = &Rc<GrpcClient>> {
+        self.by_id.keys().filter_map(|&id| self.grpc(id))
+    }
+}
+
+impl GatewayHost for Outlets {
+    type Call = Call;
+    type Permit = (ConnectionPermit, AppPermit);
+
+    fn admit(&self, peer: IpAddr) -> Result<Self::Permit, String> {
+        let permit =
+            ConnectionPermit::acquire(&self.admission, peer).map_err(|it| it.to_string())?;
+        let of_address = self.admission.acquire_connectionless(peer);
+        Ok((permit, of_address.map_err(|it| it.to_string())?))
+    }
+
+    fn has_room_for_response(&self, id: ConnectId) -> bool {
+        self.grpc(id)
+            .is_none_or(|it| it.outbox.has_room_for_response())
+    }
+
+    fn has_room_for_push(&self, id: ConnectId) -> bool {
+        self.grpc(id).is_none_or(|it| it.outbox.has_room())
+    }
+}
+
+impl Gateway {
+    pub(super) fn push(&self, id: ConnectId, list: ListUpdate) {
+        let (outlet, number) = (
+            self.table.borrow().host.by_id.get(&id).cloned(),
+            list.number,
+        );
+        let is_acknowledged = match outlet {
+            Some(Outlet::Grpc(client)) => {
+                return client
+                    .outbox
+                    .send(response::notify(number, list.json), Some(number));
+            }
+            Some(Outlet::Udp { socket, .. }) => {
+                let message = datagram::encode_push(number, &service_info::standalone(&list.json));
+                if message.is_some_and(|message| socket.send(&message).is_ok()) {
+                    return self.table.borrow_mut().on_sent(id, number);
+                }
+                // The client polls again soon.
+                true
+            }
+            Some(Outlet::Sink(sink)) => sink.on_list(list),
+            None => true,
+        };
+        if is_acknowledged {
+            self.table.borrow_mut().acknowledge(id, number);
+        }
+    }
+
+    pub(super) fn on_ended(&self, id: ConnectId) {
+        let outlet = self.table.borrow_mut().host.by_id.remove(&id);
+        if let Some(Outlet::Sink(sink)) = outlet {
+            sink.on_closed();
+        }
+    }
+}
