@@ -1,6 +1,6 @@
 //! Simulates clusters of up to seven nodes with up to three cores each: the real state machines of
 //! all roles and of the membership, a model log in place of Raft, and clients that know what they
-//! published.
+//! published. A third of the worlds have a fleet of Nacos and HTTP clients beside those of Bolt.
 //!
 //! Peer messages arrive in order, late or not at all, and a link may be slow or fail in one direction.
 //! Clocks are skewed and get reset. Nodes crash, freeze, stop, are declared dead while alive, and
@@ -11,6 +11,7 @@
 mod clients;
 mod control;
 mod faults;
+mod fleet;
 mod followers;
 mod founding;
 mod invariants;
@@ -44,6 +45,7 @@ use rollcall_core::support::tables::Seed;
 
 use nodes::ClusterWorld;
 
+pub(crate) use fleet::run_drills;
 pub(crate) use omissions::OmittedRule;
 pub(crate) use power_losses::{is_fit_for_power_losses, run_power_losses};
 pub(crate) use restarts::{is_fit_for_restarts, run_overloaded_restart, run_restarts};
@@ -77,6 +79,8 @@ pub(crate) fn run_with(
     while ticks > 0 {
         ticks -= u32::from(!world.outage.is_underway());
         world.act();
+        world.note_fault();
+        world.act_in_fleet(40);
         world.fill_budgets();
         world.lose_a_zone();
         world.tick(if world.outage.is_active() {
@@ -92,6 +96,7 @@ pub(crate) fn run_with(
         let is_settled = world.now.monotonic > calm_since + SETTLING && world.is_everyone_ready();
         world.tick(TICK * if is_settled { 10 } else { 2 })?;
     }
+    world.run_until_fleet_is_checked()?;
     world.check_quiet()?;
     world.check_replicas()?;
     for node in 0..world.processes.len() {

@@ -56,8 +56,20 @@ impl Soak {
     }
 }
 
+/// Some seeds also run one of the longer schedules.
+fn run(seed: u64) -> Result<(), String> {
+    owners::run(seed, None)?;
+    match seed % 101 {
+        0 => owners::run_drills(seed, None).map_err(|it| format!("drills of {it}")),
+        1..4 if owners::is_fit_for_power_losses(Scenario::of(seed)) => {
+            owners::run_power_losses(seed, None).map_err(|it| format!("power losses of {it}"))
+        }
+        _ => Ok(()),
+    }
+}
+
 fn is_sound(seed: u64) -> bool {
-    let ran = panic::catch_unwind(|| owners::run(seed, None));
+    let ran = panic::catch_unwind(|| run(seed));
     let ran = ran.unwrap_or_else(|_| Err(format!("seed={seed} panicked")));
     let report = |what: &String| println!("{what}\n    in {:?}", Scenario::of(seed));
     ran.inspect_err(report).is_ok()

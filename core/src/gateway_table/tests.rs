@@ -1,1 +1,331 @@
-//! Tests.
+//! Tests of a table with the engine of a single node.
+
+use std::time::Duration;
+
+use super::*;
+use crate::auth::Permission;
+use crate::data::Data;
+use crate::data::journal::Journal;
+use crate::engine::{Engine, EngineOptions, NoObserver};
+use crate::gateway::leases::{LeaseReply, LeaseRequest};
+use crate::gateway::{Caller, Grant, Protocol};
+use crate::model::names::{DataInfoId, NodeCore};
+use crate::model::version::DatumVersion;
+use crate::protocol::nacos::{Instance, InstanceFilter, service_info};
+use crate::session::SessionIdentity;
+
+const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 7);
+
+struct Host {
+    has_room: bool,
+}
+
+impl GatewayHost for Host {
+    type Call = &'static str;
+    type Permit = ();
+
+    fn admit(&self, _: IpAddr) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn has_room_for_response(&self, _: ConnectId) -> bool {
+        true
+    }
+
+    fn has_room_for_push(&self, _: ConnectId) -> bool {
+        self.has_room
+    }
+}
+
+struct Node {
+    table: GatewayTable<Host>,
+    engine: Engine,
+    /// Barriers get no result, as if the owner were down.
+    loses_barriers: bool,
+}
+
+fn caller() -> Caller {
+    Caller::anonymous(PEER, Protocol::NacosGrpc)
+}
+
+fn grant(permission: Permission, service: &str) -> Grant {
+    Guard::default()
+        .authorize(&caller(), permission, &DataInfoId::new(service, "", ""))
+        .unwrap()
+}
+
+fn read(service: &str) -> Grant {
+    grant(Permission::Subscribe, service)
+}
+
+fn all() -> InstanceFilter {
+    InstanceFilter {
+        clusters: "".into(),
+        only_healthy: false,
+        is_grouped: false,
+    }
+}
+
+fn instance(host: &str) -> Instance {
+    Instance::parse(&format!("{host}:1")).unwrap()
+}
+
+fn hosts(list: &bytes::Bytes) -> String {
+    let list: serde_json::Value = serde_json::from_slice(&service_info::standalone(list)).unwrap();
+    list["hosts"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| it["ip"].as_str().unwrap())
+        .collect()
+}
+
+impl Node {
+    fn new() -> Self {
+        let now = Now {
+            monotonic: Instant(1),
+            wall_ms: 1_800_000_000_000,
+        };
+        let (me, seed) = (NodeCore::default(), Seed(1));
+        let session = Session::new(SessionIdentity::new(me, 1, 1), seed);
+        let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
+        let options = TableOptions {
+            core: me.core,
+            seed,
+            zone: "zone".into(),
+            visibility: Visibility::default(),
+            guard: Guard::default(),
+        };
+        Self {
+            table: GatewayTable::new(now, Host { has_room: true }, options),
+            engine: Engine::new(
+                EngineOptions { me, cores: 1, seed },
+                now,
+                session,
+                data,
+                NoObserver,
+            ),
+            loses_barriers: false,
+        }
+    }
+
+    /// Connects a client that has registered `host` for the service `a`.
+    fn provider(&mut self, host: &str) -> ConnectId {
+        let id = self.table.open_grpc(PEER, PEER);
+        self.table.set_instances(
+            id,
+            &grant(Permission::Publish, "a"),
+            &[instance(host)],
+            "set",
+        );
+        assert_eq!(self.run(50), ["set Done"]);
+        id
+    }
+
+    /// Runs for this time, and describes what the clients get, in alphabetical order.
+    fn run(&mut self, ms: u64) -> Vec<String> {
+        let mut seen = Vec::new();
+        for _ in 0..ms / 10 {
+            let Now { monotonic, wall_ms } = self.engine.now();
+            let now = Now {
+                monotonic: monotonic + Duration::from_millis(10),
+                wall_ms: wall_ms + 10,
+            };
+            self.engine.set_time(now);
+            self.table.set_time(now);
+            self.table.handle_timeout();
+            self.table.feed(&mut self.engine, || wall_ms << 16);
+            self.engine.settle();
+            self.engine.handle_due();
+            let output = std::mem::take(&mut self.engine.output);
+            for (number, version) in output.barriers.into_iter().filter(|_| !self.loses_barriers) {
+                self.table.on_barrier(number, version);
+            }
+            for effect in output.clients {
+                self.table.on_effect(effect, self.engine.session());
+            }
+            while let Some(effect) = self.table.next_effect() {
+                seen.extend(self.perform(effect));
+            }
+        }
+        seen.sort();
+        seen
+    }
+
+    fn perform(&mut self, effect: GatewayEffect<&str>) -> Option<String> {
+        Some(match effect {
+            GatewayEffect::Respond(call, Ok(Reply::List(list))) => {
+                format!("{call} [{}]", hosts(&list))
+            }
+            GatewayEffect::Respond(call, Ok(Reply::Lease(LeaseReply::Registered { .. }))) => {
+                call.to_owned()
+            }
+            GatewayEffect::Respond(call, Ok(reply)) => format!("{call} {reply:?}"),
+            GatewayEffect::Respond(call, Err(refusal)) => format!("{call}: {refusal}"),
+            GatewayEffect::Push(id, list) => {
+                self.table.acknowledge(id, list.number);
+                format!("push [{}]", hosts(&list.json))
+            }
+            GatewayEffect::Probe(_) => "probe".to_owned(),
+            GatewayEffect::Close(id, ended_by) => {
+                self.table.on_closed(id, ended_by);
+                format!("close {ended_by:?}")
+            }
+            GatewayEffect::Ended(_) | GatewayEffect::StoredRefused(..) => return None,
+        })
+    }
+}
+
+#[test]
+fn each_overlapping_call_gets_one_list_of_its_own_service() {
+    let mut node = Node::new();
+    let id = node.provider("x");
+
+    for service in ["a", "b", "a"] {
+        node.table.subscribe(id, &read(service), all(), service);
+    }
+
+    assert_eq!(
+        node.run(5_000),
+        ["a [x]", "a [x]", "b []", "push []", "push [x]"]
+    );
+}
+
+#[test]
+fn a_query_gets_no_push_and_a_poll_only_the_later_lists() {
+    let mut node = Node::new();
+    let (id, poller) = (
+        node.provider("x"),
+        node.table.open(ClientKind::Poller, PEER, PEER).unwrap(),
+    );
+
+    node.table.query(id, &read("a"), all(), "query");
+    node.table.poll(poller, &read("a"), all(), "poll");
+    assert_eq!(node.run(100), ["poll [x]", "query [x]"]);
+
+    node.table.set_instances(
+        id,
+        &grant(Permission::Publish, "a"),
+        &[instance("y")],
+        "set",
+    );
+    assert_eq!(node.run(100), ["push [y]", "set Done"]);
+}
+
+#[test]
+fn a_subscription_is_answered_although_an_overlapping_call_unsubscribes() {
+    let mut node = Node::new();
+    let id = node.provider("x");
+
+    node.table.subscribe(id, &read("a"), all(), "a");
+    node.table.unsubscribe(id, read("a").service(), "");
+
+    assert_eq!(node.run(5_000), ["a [x]"]);
+}
+
+#[test]
+fn a_client_that_is_behind_with_its_pushes_gets_its_responses() {
+    let mut node = Node::new();
+    let id = node.provider("x");
+    node.table.host.has_room = false;
+
+    node.table.subscribe(id, &read("a"), all(), "a");
+    assert_eq!(node.run(100), ["a [x]"]);
+    node.table.query(id, &read("a"), all(), "query");
+    assert_eq!(node.run(100), ["query [x]"]);
+
+    node.table.host.has_room = true;
+    node.table.on_writable(id);
+    assert_eq!(node.run(100), ["push [x]"]);
+}
+
+#[test]
+fn a_query_gets_the_last_known_list_if_the_owner_does_not_answer() {
+    let mut node = Node::new();
+    let id = node.provider("x");
+    node.loses_barriers = true;
+
+    node.table.query(id, &read("a"), all(), "query");
+
+    assert!(node.run(1_900).is_empty());
+    assert_eq!(node.run(300), ["query [x]"]);
+}
+
+#[test]
+fn the_calls_of_a_closed_connection_are_answered_and_leave_nothing_behind() {
+    let mut node = Node::new();
+    let id = node.provider("x");
+    node.table.query(id, &read("a"), all(), "early");
+    node.table.set_instances(
+        id,
+        &grant(Permission::Publish, "a"),
+        &[instance("y"), instance("z")],
+        "set",
+    );
+
+    node.table.on_closed(id, SocketEndedBy::Peer);
+    node.table.query(id, &read("a"), all(), "late");
+
+    assert_eq!(
+        node.run(100),
+        [
+            "early: the connection is closed",
+            "late: the connection is closed",
+            "set Done"
+        ]
+    );
+    assert!(node.table.pending.is_empty() && node.table.next_timeout().is_none());
+}
+
+#[test]
+fn a_deregistration_on_a_new_connection_ends_a_grace_period_but_no_live_registration() {
+    let mut node = Node::new();
+    let (lost, live) = (node.provider("x"), node.provider("y"));
+    node.table.on_closed(lost, SocketEndedBy::Operator);
+    let new = node.table.open_grpc(PEER, PEER);
+
+    for host in ["x", "y"] {
+        node.table
+            .deregister(new, &grant(Permission::Publish, "a"), &instance(host), host);
+    }
+
+    assert_eq!(node.run(50), ["x Done", "y Done"]);
+    node.table.query(live, &read("a"), all(), "query");
+    assert_eq!(node.run(50), ["query [y]"]);
+}
+
+#[test]
+fn a_deregistration_ends_the_grace_period_of_a_lease_that_its_node_has_lost() {
+    let mut node = Node::new();
+    let service = || read("a").service().clone();
+    node.table.lease(
+        &caller(),
+        LeaseRequest::put_instance(service(), &instance("x")),
+        "put",
+    );
+    assert_eq!(node.run(50), ["put"]);
+    let of_lease = node.table.connection_ids().next().unwrap();
+    node.table.close(of_lease, SocketEndedBy::Operator);
+
+    node.table.lease(
+        &caller(),
+        LeaseRequest::end_instance(service(), &instance("x")),
+        "end",
+    );
+
+    assert_eq!(node.run(50), ["end Lease(Unknown)"]);
+    let id = node.provider("y");
+    node.table.query(id, &read("a"), all(), "query");
+    assert_eq!(node.run(50), ["query [y]"]);
+}
+
+#[test]
+fn an_idle_client_is_probed_and_closed_unless_it_answers() {
+    let mut node = Node::new();
+    let id = node.provider("x");
+
+    assert_eq!(node.run(22_000), ["probe"]);
+    node.table.mark_active(id);
+    assert_eq!(node.run(22_000), ["probe"]);
+    assert_eq!(node.run(3_000), ["close Silent"]);
+}

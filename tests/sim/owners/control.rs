@@ -17,6 +17,7 @@ use rollcall_core::meta::stop::{StopProgress, StopSequence, StopStage};
 use rollcall_core::model::names::NodeId;
 use rollcall_core::{limits, session};
 
+use super::fleet::GatewayInput;
 use super::followers::LinkFollower;
 use super::nodes::{ClusterWorld, node_index};
 use super::omissions::OmittedRule;
@@ -248,15 +249,20 @@ impl ClusterWorld {
             Action::Log(Notice::RemovingUnresponsive(peer) | Notice::RemovingUnreachable(peer)) => {
                 self.check_removal(&peer)
             }
-            // This world has only Bolt clients.
-            Action::SetCutOff(_) | Action::SetBehind(_) => {}
-            // The simulated links read the identity from the machine, and no admin setting here concerns the cores.
+            Action::SetCutOff(it) => self.tell_gateways(node, |_| GatewayInput::CutOff(it)),
+            Action::SetBehind(it) => self.tell_gateways(node, |_| GatewayInput::Behind(it)),
+            Action::ApplySettings(it) => {
+                self.tell_gateways(node, |_| GatewayInput::Apply(it.clone()))
+            }
+            Action::ReplaceSettings => self.tell_gateways(node, |world| {
+                let state = world.process(node).control.membership.state();
+                GatewayInput::Replace(Box::new(state.settings().clone()))
+            }),
+            // The simulated links read the identity from the machine.
             Action::Applied(..)
             | Action::Restored(_)
             | Action::SetCluster(..)
             | Action::SetIncarnation(_)
-            | Action::ApplySettings(_)
-            | Action::ReplaceSettings
             | Action::BackUpSettings
             | Action::Log(_) => {}
         }
@@ -335,10 +341,12 @@ impl ClusterWorld {
         if !control.is_stopping() || membership.phase() < Phase::Stopping {
             return;
         }
+        let mut gateways = self.process(node).workers.iter().flat_map(|it| &it.gateway);
         let progress = StopProgress {
             is_handing_over: membership.is_handing_over(),
             has_only_copy: membership.has_only_copy(),
-            has_clients: self.connections().any(|wire| wire.node == node),
+            has_clients: self.connections().any(|wire| wire.node == node)
+                || gateways.any(|it| it.has_clients()),
             is_member: membership.phase() != Phase::Left,
             has_leader: membership.leader().is_some(),
         };

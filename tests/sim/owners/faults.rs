@@ -90,6 +90,7 @@ impl ClusterWorld {
 
     fn forget_confirmations(&mut self) {
         self.versions = ListsByVersion::default();
+        self.forget_fleet_history();
         let clients = self.clients.iter_mut();
         for publisher in clients.flat_map(|client| &mut client.publishers) {
             (publisher.confirmed, publisher.stored_connection) = (None, None);
@@ -258,6 +259,7 @@ impl ClusterWorld {
             return self.begin_stop(node, drain);
         }
         match self.random.below(8) {
+            7 if self.scenario.has_fleet => self.cut_off_briefly(node),
             6 | 7 => self.block(node, next, 6_000),
             4 | 5 if self.processes.len() > 2 && self.are_lists_cached() => {
                 self.lose_two(node, next)
@@ -279,7 +281,7 @@ impl ClusterWorld {
         }
     }
 
-    fn block(&mut self, from: usize, to: usize, up_to_ms: u64) {
+    pub(super) fn block(&mut self, from: usize, to: usize, up_to_ms: u64) {
         let until = self.later(up_to_ms);
         self.break_direction(from, to, Traffic::All, until);
     }
@@ -311,7 +313,7 @@ impl ClusterWorld {
             && self.meta.is_settled()
     }
 
-    fn freeze(&mut self, node: usize, up_to_ms: u64) {
+    pub(super) fn freeze(&mut self, node: usize, up_to_ms: u64) {
         let until = self.later(up_to_ms);
         self.log(|| format!("n{} is frozen until {} ms", node + 1, until.0 / 1_000_000));
         self.mark_unstable(until);

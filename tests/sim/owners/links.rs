@@ -13,10 +13,12 @@ use rollcall_core::cluster::link::{Backoff, PeerSilence, ProtocolRange};
 use rollcall_core::cluster::peer_message::{PeerDecoder, PeerEncoder, PeerMessage};
 use rollcall_core::cluster::send_queue::SendQueue;
 use rollcall_core::cluster::slots::SlotTable;
+use rollcall_core::gateway::leases::{LeaseEvent, LeaseMessage};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
 
+use super::fleet::GatewayInput;
 use super::nodes::{ClusterWorld, node_index};
 use super::omissions::OmittedRule;
 use super::processes::CORES;
@@ -39,6 +41,7 @@ pub(super) struct InFlight {
     pub(super) arrives_at: Instant,
     pub(super) sender: NodeId,
     pub(super) message: Option<Box<PeerMessage>>,
+    lease: Option<Box<LeaseMessage>>,
 }
 
 /// The sender's state of a link that is up.
@@ -215,6 +218,7 @@ impl ClusterWorld {
             arrives_at: self.later(60),
             sender: self.node_ids[from],
             message: None,
+            lease: None,
         };
         self.links.push((from, core, to), linked);
         let peer = self.node_ids[to];
@@ -239,6 +243,31 @@ impl ClusterWorld {
             self.check_resend((from, core, index), message);
             self.write_queued((from, core, index));
         }
+    }
+
+    /// Returns false if there is no link.
+    pub(super) fn send_lease(
+        &mut self,
+        from: usize,
+        core: CoreId,
+        to: NodeId,
+        message: &LeaseMessage,
+    ) -> bool {
+        let link = self.links.get(from, core, node_index(to));
+        let is_up = link.is_up() && link.target.is_some_and(|(id, _)| id == to);
+        let is_dropped = self.omitted == Some(OmittedRule::LeasesOffered)
+            && format!("{message:?}").contains("Offer(");
+        if is_up && !is_dropped {
+            let decoded = LeaseMessage::decode(&message.encode()).expect("it decodes");
+            let item = InFlight {
+                arrives_at: self.later(60),
+                sender: self.node_ids[from],
+                message: None,
+                lease: Some(Box::new(decoded)),
+            };
+            self.links.push((from, core, node_index(to)), item);
+        }
+        is_up
     }
 
     /// Sends as much of a link's queue as its bandwidth allows.
@@ -267,6 +296,7 @@ impl ClusterWorld {
                     arrives_at: self.later(60) + duration,
                     sender: self.node_ids[id.0],
                     message: Some(Box::new(message)),
+                    lease: None,
                 };
                 self.links.push(id, item);
             }
@@ -284,6 +314,7 @@ impl ClusterWorld {
             arrives_at,
             sender: self.node_ids[from],
             message: Some(Box::new(message.clone())),
+            lease: None,
         }
     }
 
@@ -321,6 +352,14 @@ impl ClusterWorld {
     }
 
     fn deliver(&mut self, node: usize, sending_core: CoreId, item: InFlight) {
+        if let Some(message) = item.lease {
+            let input = Box::new(GatewayInput::Lease(LeaseEvent::Message(message)));
+            return self.post(
+                node,
+                self.process(node).core_for(sending_core),
+                CoreInput::Gateway(input),
+            );
+        }
         if let Some(message) = item.message {
             self.links.causes[node].on_message(self.now.monotonic, &message);
             return self.on_peer_message(node, item.sender, message);

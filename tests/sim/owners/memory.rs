@@ -12,7 +12,7 @@ use super::clients::ClusterConnection;
 use super::nodes::ClusterWorld;
 use super::scenario::Scenario;
 
-/// About twice what a node of three cores with all clients needs.
+/// About twice what a node of three cores with all Bolt clients needs. The fleet doubles it.
 const SMALL_BYTES: usize = 160 << 10;
 /// Budgets are full only in the last part of each period, so that retries find room everywhere.
 const PERIOD: Duration = Duration::from_secs(12);
@@ -26,7 +26,9 @@ pub(super) struct SimMemory {
 
 impl SimMemory {
     pub(super) fn new(scenario: &Scenario) -> Self {
-        let limit = scenario.has_small_budget.then_some(SMALL_BYTES);
+        let limit = scenario
+            .has_small_budget
+            .then_some(SMALL_BYTES << usize::from(scenario.has_fleet));
         Self {
             budget: MemoryBudget::new(limit.unwrap_or(usize::MAX)),
             ballast: None,
@@ -49,7 +51,7 @@ impl ClusterWorld {
             self.log(|| format!("n{} is full", node + 1));
             let memory = &mut self.process_mut(node).memory;
             let ballast = memory.ballast.insert(memory.budget.charge());
-            ballast.set(SMALL_BYTES + 1);
+            ballast.set(memory.budget.limit() + 1);
         }
     }
 

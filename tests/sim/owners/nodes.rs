@@ -13,6 +13,7 @@ use rollcall_core::model::names::{DataInfoId, NodeId, RegisterId};
 use rollcall_core::support::tables::Seed;
 
 use super::clients::{ClusterClient, ClusterConnection, ClusterPublisher, ClusterSubscriber};
+use super::fleet::Fleet;
 use super::invariants::{ListsByVersion, PublisherId, PushedList, VersionedList};
 use super::links::ClusterLinks;
 use super::meta::SimMeta;
@@ -76,6 +77,7 @@ pub(super) struct ClusterWorld {
     pub(super) unstable_until: Instant,
     pub(super) clients: Vec<ClusterClient>,
     pub(super) subscribers: Vec<ClusterSubscriber>,
+    pub(super) fleet: Fleet,
     /// The second data center, in some worlds.
     pub(super) remote_center: Option<SimRemoteCenter>,
     /// Closed connections, and when their servers notice.
@@ -159,6 +161,7 @@ impl ClusterWorld {
             unstable_until: now.monotonic,
             clients: Vec::new(),
             subscribers: Vec::new(),
+            fleet: Fleet::new(seed, scenario.has_fleet, now.monotonic),
             remote_center: None,
             closing: Vec::new(),
             moving: Vec::new(),
@@ -279,6 +282,7 @@ impl ClusterWorld {
         self.connect_all();
         self.send_requests();
         self.close_all();
+        self.run_fleet();
         self.receive_reordered();
         for node in 0..self.processes.len() {
             self.run(node);

@@ -100,6 +100,20 @@ pub(crate) enum OmittedRule {
     ReplicasResumed,
     /// A replica continues with a new owner from whatever point it is at.
     ResumedAtSamePoint,
+    /// A call that waits for a list is identified without its service.
+    CallsKeyedByService,
+    /// A node that hands a lease over removes it as if its provider were gone.
+    HandoverSparesOtherClaims,
+    /// A change right after a subscription is pushed only once.
+    PushesRepeated,
+    /// A query takes the first list that comes.
+    ReadBarrier,
+    /// No node receives another's offer of a lease.
+    LeasesOffered,
+    /// A cut-off node accepts heartbeats.
+    HeartbeatsSentOn,
+    /// A node that may be behind reports changes to config listeners.
+    ListenersSpared,
 }
 
 /// Omits the rules that hold inside an engine, and prints the engine's events if the run is traced.
@@ -140,13 +154,15 @@ impl Observer for OmittingObserver {
             data::Event::Linked(_) | data::Event::LinkedFrom(_) => {
                 return self.omitted != Some(OmittedRule::ReplicatedAgain);
             }
-            data::Event::FromSession { message, .. } => self.omit_from_request(message),
+            data::Event::FromSession { message, .. } => {
+                self.omit_from_request(now.wall_ms, message)
+            }
             data::Event::Resync { resync, .. } => self.omit_from_resync(resync),
             data::Event::FromNode {
                 message: peer_message,
                 ..
             } => match &mut peer_message.content {
-                PeerPayload::ToData(message) => self.omit_from_request(message),
+                PeerPayload::ToData(message) => self.omit_from_request(now.wall_ms, message),
                 PeerPayload::Resync(resync) => self.omit_from_resync(resync),
                 _ => self.on_replication(peer_message),
             },
@@ -207,11 +223,17 @@ impl OmittingObserver {
         }
     }
 
-    fn omit_from_request(&self, message: &mut ToData) {
-        if let (Some(OmittedRule::UnregisteredAtOnce), ToData::Remove { removal, .. }) =
-            (self.omitted, message)
-        {
-            removal.may_return = true;
+    fn omit_from_request(&self, wall_ms: u64, message: &mut ToData) {
+        let ToData::Remove { removal, .. } = message else {
+            return;
+        };
+        match self.omitted {
+            Some(OmittedRule::UnregisteredAtOnce) => removal.may_return = true,
+            Some(OmittedRule::HandoverSparesOtherClaims) if removal.precedence.stamp == 0 => {
+                (removal.precedence.stamp, removal.precedence.timestamp) =
+                    (wall_ms << 16, wall_ms.cast_signed());
+            }
+            _ => {}
         }
     }
 }
@@ -231,6 +253,8 @@ impl ClusterWorld {
                 matches!(command, ClusterCommand::Admin(_))
             }
             (Some(OmittedRule::ClientsMoved), Action::MoveClients(_))
+            | (Some(OmittedRule::HeartbeatsSentOn), Action::SetCutOff(_))
+            | (Some(OmittedRule::ListenersSpared), Action::SetBehind(_))
             | (Some(OmittedRule::DegradedMode), Action::SetUnreachable(_)) => true,
             _ => false,
         }

@@ -33,6 +33,7 @@ pub(crate) fn run_power_losses(seed: u64, omitted: Option<OmittedRule>) -> Resul
     world.calm_down();
     world.run_until_quiet()?;
     for _ in 0..ROUNDS {
+        world.run_until_fleet_is_checked()?;
         for client in 0..CLIENTS {
             world.clients[client].is_steady = true;
             world.act_as(client);
@@ -45,7 +46,7 @@ pub(crate) fn run_power_losses(seed: u64, omitted: Option<OmittedRule>) -> Resul
         }
         world.run_until_quiet()?;
     }
-    Ok(())
+    world.run_until_fleet_is_checked()
 }
 
 impl ClusterWorld {
@@ -67,7 +68,7 @@ impl ClusterWorld {
             let down = self.exit(node, journals);
             (down.is_host_up, down.restarts_at) = (false, restarts_at);
         }
-        self.forget_history();
+        self.sparing_fleet(Self::forget_history);
         let are_all_down = self.processes.iter().all(Option::is_none);
         for client in &mut self.clients {
             // A client that returns at once would hide the loss of its publishers.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use rollcall_core::cluster::link::Advertised;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::engine::{Engine, EngineOptions};
+use rollcall_core::history::{BlockPool, Recorder};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::{ClusterId, NodeRecord};
 use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
@@ -16,6 +17,7 @@ use rollcall_core::session::{self, Session, SessionOptions};
 use rollcall_core::support::budget::MemoryBudget;
 
 use super::control::SimControl;
+use super::fleet::SimGateway;
 use super::journals::SavedJournals;
 use super::memory::SimMemory;
 use super::nodes::{ClusterWorld, node_index};
@@ -39,7 +41,7 @@ pub(super) struct SimProcess {
     /// The last time in degraded mode. It has no end while the mode lasts.
     pub(super) degraded: Option<Range<Instant>>,
     /// The last stamp given to a connection.
-    stamp: u64,
+    pub(super) stamp: u64,
 }
 
 /// A node whose process has exited.
@@ -184,12 +186,16 @@ impl ClusterWorld {
             node: node.id,
             core,
         };
-        let (data, disk) = self.recover(index, core, cores, saved, memory);
+        let (mut data, disk) = self.recover(index, core, cores, saved, memory);
+        if self.scenario.is_drill {
+            data.record_history(Recorder::new(BlockPool::new(memory, 1)));
+        }
         let session = Session::with_options(
             session::SessionIdentity::new(me, node.incarnation, cores),
             seed,
             SessionOptions {
                 memory: Arc::clone(memory),
+                is_cluster_node: true,
                 ..SessionOptions::default()
             },
         );
@@ -203,7 +209,9 @@ impl ClusterWorld {
         };
         let options = EngineOptions { me, cores, seed };
         let engine = Engine::new(options, self.now_at(index), session, data, observer);
-        SimWorker::start(engine, disk)
+        let gateway = || SimGateway::new(engine.now(), core, seed, node.roles.session);
+        let gateway = self.scenario.has_fleet.then(gateway);
+        SimWorker::start(engine, disk, gateway)
     }
 
     /// One turn of a process that is not frozen.

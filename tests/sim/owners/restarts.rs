@@ -35,7 +35,12 @@ pub(crate) fn is_fit_for_restarts(world: Scenario) -> bool {
 /// Stops and then kills each node without clients. Fails if anything is pushed, or if a node that
 /// has every slot gets data again.
 pub(crate) fn run_restarts(seed: u64, omitted: Option<OmittedRule>) -> Result<(), String> {
-    let mut world = ClusterWorld::new(seed, omitted, Seed(seed));
+    // A node with leases has clients.
+    let scenario = Scenario {
+        has_fleet: false,
+        ..Scenario::of(seed)
+    };
+    let mut world = ClusterWorld::of(scenario, seed, omitted, Seed(seed));
     world.calm_down();
     world.keep_clients_on_first_nodes();
     world.run_until_quiet()?;

@@ -78,6 +78,10 @@ pub(crate) struct Scenario {
     /// Whether the links of the first node use an earlier protocol version.
     pub(crate) has_older_node: bool,
     pub(crate) has_remote_center: bool,
+    /// Whether there are clients of all other protocols beside those of Bolt.
+    pub(crate) has_fleet: bool,
+    /// Whether faults come one at a time. The clocks are then close, and the history is checked.
+    pub(crate) is_drill: bool,
     /// Whether half of the clients use the Rust client.
     pub(crate) has_rust_clients: bool,
     pub(crate) outage: Option<OutageKind>,
@@ -120,6 +124,8 @@ impl Scenario {
             has_slow_links: seed % 3 == 1,
             has_older_node: seed % 5 == 2,
             has_remote_center,
+            has_fleet: Random::new(seed ^ 0x6a7e).chance(333),
+            is_drill: false,
             has_rust_clients: seed / 16 % 7 == 4,
             outage: (random.chance(500) && is_possible).then_some(outage),
         }
@@ -141,6 +147,8 @@ impl Scenario {
             has_slow_links: false,
             has_older_node: false,
             has_remote_center: false,
+            has_fleet: false,
+            is_drill: false,
             has_rust_clients: false,
             outage: None,
             zones: 1,
@@ -160,7 +168,7 @@ impl Scenario {
     /// The largest difference between two wall clocks. A client that leaves an isolated node gets
     /// the cluster's lists at once only if the clocks are close.
     pub(super) fn clock_skew_ms_max(&self) -> u64 {
-        if self.outage.is_some() {
+        if self.outage.is_some() || self.is_drill {
             1_000
         } else {
             120_000

@@ -13,6 +13,7 @@ use rollcall_core::meta::membership::Event;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
 use rollcall_core::session;
 
+use super::fleet::{GatewayInput, SimGateway};
 use super::journals::JournalDisk;
 use super::nodes::ClusterWorld;
 use super::omissions::{OmittedRule, OmittingObserver};
@@ -24,6 +25,7 @@ const ACKNOWLEDGEMENT_DELAY_MAX: Duration = Duration::from_millis(60);
 /// What a core gets from its sockets, its links, other cores and the control executor.
 pub(super) enum CoreInput {
     Session(session::Event),
+    Gateway(Box<GatewayInput>),
     FromNode(NodeId, Box<PeerMessage>),
     /// The core's link to this node is up.
     Linked(NodeId),
@@ -43,6 +45,7 @@ pub(super) enum CoreInput {
 pub(super) struct SimWorker {
     pub(super) engine: Engine<OmittingObserver>,
     pub(super) disk: JournalDisk,
+    pub(super) gateway: Option<Box<SimGateway>>,
     inbox: Vec<CoreInput>,
     /// When the engine has work, from the inbox or of its own.
     wakes_at: Instant,
@@ -54,10 +57,15 @@ pub(super) struct SimWorker {
 
 impl SimWorker {
     /// Runs the journal until the shard may serve, as the production worker does at startup.
-    pub(super) fn start(engine: Engine<OmittingObserver>, disk: JournalDisk) -> Self {
+    pub(super) fn start(
+        engine: Engine<OmittingObserver>,
+        disk: JournalDisk,
+        gateway: Option<Box<SimGateway>>,
+    ) -> Self {
         let mut worker = Self {
             engine,
             disk,
+            gateway,
             inbox: Vec::new(),
             wakes_at: Instant::default(),
             is_probed: false,
@@ -168,7 +176,12 @@ impl ClusterWorld {
             return;
         }
         let is_probed = std::mem::take(&mut worker.is_probed);
-        if worker.wakes_at <= now {
+        if worker.wakes_at <= now
+            || worker
+                .gateway
+                .as_ref()
+                .is_some_and(|it| it.wakes_at() <= now)
+        {
             self.turn(node, core);
         }
         if is_probed {
@@ -182,15 +195,23 @@ impl ClusterWorld {
         let (now, step) = (self.now_at(node), self.step);
         let worker = self.process_mut(node).worker(core);
         worker.engine.set_time(now);
+        worker.gateway.iter_mut().for_each(|it| it.set_time(now));
         worker.receive_from_disk();
         let mut inbox = std::mem::take(&mut worker.inbox);
         for input in inbox.drain(..) {
+            self.show_to_gateway(node, core, &input);
             self.on_core_input(node, core, input);
         }
         let worker = self.process_mut(node).worker(core);
         assert!(worker.inbox.is_empty(), "input causes no input");
         worker.inbox = inbox;
-        worker.run_engine(step);
+        if self.scenario.has_fleet {
+            self.feed_from_gateway(node, core);
+            self.process_mut(node).worker(core).run_engine(step);
+            self.return_to_gateway(node, core);
+        } else {
+            self.process_mut(node).worker(core).run_engine(step);
+        }
         self.perform(node, core);
     }
 
@@ -199,6 +220,7 @@ impl ClusterWorld {
         let engine = &mut self.process_mut(node).worker(core).engine;
         match input {
             CoreInput::Session(event) => engine.enqueue(event),
+            CoreInput::Gateway(input) => self.on_gateway_input(node, core, *input),
             CoreInput::FromNode(from, message) => engine.on_peer_message(from, message),
             CoreInput::Linked(other) if omitted == Some(OmittedRule::ResentAfterLink) => {
                 engine.handle_data_event(data::Event::Linked(other));

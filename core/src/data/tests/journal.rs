@@ -320,7 +320,8 @@ impl JournaledShard {
             } => Some((version, publishers.len())),
             ToSession::Done { .. }
             | ToSession::Unchanged { .. }
-            | ToSession::Deregistered { .. } => None,
+            | ToSession::Deregistered { .. }
+            | ToSession::Version { .. } => None,
         });
         pushed.collect()
     }

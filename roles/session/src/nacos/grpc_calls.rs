@@ -45,7 +45,7 @@ impl Nacos {
         self.trace(client, &request);
         let stream = stream(request_id);
         if is_admitted(client) || request == Call::ServerCheck {
-            return self.dispatch(stream, &credentials, request);
+            return self.dispatch_call(stream, &credentials, request);
         }
         let (nacos, bytes) = (Rc::clone(self), message.len());
         start(async move {
@@ -53,7 +53,7 @@ impl Nacos {
                 nacos
                     .gateway
                     .update(|table| table.mark_active(stream.client.id));
-                return nacos.dispatch(stream, &credentials, request);
+                return nacos.dispatch_call(stream, &credentials, request);
             }
             let reason = "connection is unregistered: it has no stream with an accepted setup request; a proxy must keep the calls of a client on one connection";
             stream.refuse(
@@ -64,7 +64,7 @@ impl Nacos {
         });
     }
 
-    fn dispatch(
+    fn dispatch_call(
         self: &Rc<Self>,
         stream: GrpcStream,
         credentials: &PresentedCredentials,

@@ -1,0 +1,94 @@
+//! Tests with the clients of all protocols, and the faults that their checks must find.
+
+use crate::number_from_env;
+use crate::owners::{self, OmittedRule, OutageKind, Scenario};
+
+fn holds(count: u64, has_it: fn(Scenario) -> bool, run: fn(u64) -> Result<(), String>) {
+    let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(0);
+    let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(count) as usize;
+    let seeds = (first..).filter(|&seed| has_it(Scenario::of(seed)));
+    let failures: Vec<_> = seeds
+        .take(count)
+        .filter_map(|seed| run(seed).err())
+        .collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn every_kind_of_client_is_served_under_all_faults() {
+    holds(
+        40,
+        |it| it.has_fleet,
+        |seed| owners::run(seed, None).map(drop),
+    );
+}
+
+#[test]
+fn instances_are_listed_while_they_live_and_gone_in_time() {
+    holds(10, |_| true, |seed| owners::run_drills(seed, None));
+}
+
+fn assert_found(mut failures: impl Iterator<Item = String>, symptom: &str) {
+    let found = failures.find(|it| it.contains(symptom));
+    println!(
+        "{}",
+        found.unwrap_or_else(|| panic!("no run shows: {symptom}"))
+    );
+}
+
+fn drills_find(rule: OmittedRule, symptom: &str) {
+    assert_found(
+        (0..100).filter_map(|seed| owners::run_drills(seed, Some(rule)).err()),
+        symptom,
+    );
+}
+
+fn cut_off_nodes_find(rule: OmittedRule, symptom: &str) {
+    let is_cut_off =
+        |it: Scenario| it.has_fleet && it.nodes <= 3 && it.outage == Some(OutageKind::CutOff);
+    let seeds = (0..)
+        .filter(|&seed| is_cut_off(Scenario::of(seed)))
+        .take(300);
+    assert_found(
+        seeds.filter_map(|seed| owners::run(seed, Some(rule)).err()),
+        symptom,
+    );
+}
+
+#[test]
+fn a_call_without_its_service_gets_another_list() {
+    drills_find(OmittedRule::CallsKeyedByService, "gets another service");
+}
+
+#[test]
+fn a_handover_with_a_tombstone_hides_a_living_lease() {
+    drills_find(
+        OmittedRule::HandoverSparesOtherClaims,
+        "instance is dropped",
+    );
+}
+
+#[test]
+fn without_a_repeated_push_a_java_cache_stays_stale() {
+    drills_find(OmittedRule::PushesRepeated, "Java2 cache is wrong");
+}
+
+#[test]
+fn without_a_barrier_a_query_misses_an_acknowledged_change() {
+    drills_find(OmittedRule::ReadBarrier, "a query misses");
+}
+
+#[test]
+fn without_offers_a_lease_is_lost_with_its_home() {
+    drills_find(OmittedRule::LeasesOffered, "instance is dropped");
+}
+
+#[test]
+fn heartbeats_at_a_cut_off_node_make_instances_flap() {
+    cut_off_nodes_find(OmittedRule::HeartbeatsSentOn, "instance is dropped");
+}
+
+#[test]
+fn a_node_that_is_behind_takes_a_listener_back() {
+    cut_off_nodes_find(OmittedRule::ListenersSpared, "goes back");
+}

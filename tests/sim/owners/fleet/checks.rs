@@ -1,0 +1,320 @@
+//! What the applications of the fleet must see.
+//!
+//! - Each call gets one response, about its own service.
+//! - No list drops a living instance, and no config listener goes back.
+//! - A query includes the change that its node has just acknowledged.
+//! - Soon after a change or a fault, every cache is right, and every lease has one publisher.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use rollcall_core::history::{Cause, Change, entries_in};
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::meta::overrides::Ending;
+use rollcall_core::model::names::CoreId;
+
+use super::http::POLL_INTERVAL;
+use super::lists::InstanceList;
+use super::provider::Intent;
+use super::{CallKind, OVERRIDDEN, OpenCall, SDKS, SERVICES, Sdk, Target};
+use crate::owners::nodes::ClusterWorld;
+
+/// The time within which a change reaches every cache. It covers one repeated call.
+const SETTLE_TIME: Duration = Duration::from_secs(4);
+/// How long after a fault an SDK may take to register and subscribe again.
+const RECOVERY_TIME: Duration = Duration::from_secs(17);
+/// How long after a fault the registrations of lost connections may stay.
+const GRACE_TIME: Duration = limits::RESTART_GRACE.saturating_add(SETTLE_TIME);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(super) struct FleetChecks {
+    /// When a node was last down, unready or cut off.
+    unstable_at: Instant,
+    /// When there last was any fault, also of a single link or disk.
+    disturbed_at: Instant,
+    due_at: Instant,
+    /// Whether each application's last entry in the history is a removal.
+    is_removed_in_history: BTreeMap<usize, bool>,
+}
+
+impl ClusterWorld {
+    pub(in crate::owners) fn note_fault(&mut self) {
+        self.fleet.checks.disturbed_at = self.now.monotonic;
+    }
+
+    pub(super) fn note_disturbances(&mut self) {
+        if !self.is_everyone_ready() || !self.is_stable() {
+            self.fleet.checks.unstable_at = self.now.monotonic;
+            self.note_fault();
+        }
+    }
+
+    /// Lets an instance be missing until it has registered again.
+    pub(super) fn excuse(&mut self, app: usize) {
+        self.fleet.apps[app].provider.excused_until = self.now.monotonic + GRACE_TIME;
+    }
+
+    /// Forgets the lists so far, because no node may remember them.
+    pub(in crate::owners) fn forget_fleet_history(&mut self) {
+        for app in 0..self.fleet.apps.len() {
+            self.excuse(app);
+            let consumer = &mut self.fleet.apps[app].consumer;
+            consumer.newest = Default::default();
+            consumer
+                .cache
+                .iter_mut()
+                .flatten()
+                .for_each(|it| it.ref_time = 0);
+        }
+    }
+
+    /// Runs `forget` for the Bolt clients only. The disks have all instances of the fleet.
+    pub(in crate::owners) fn sparing_fleet(&mut self, forget: fn(&mut Self)) {
+        let apps = std::mem::take(&mut self.fleet.apps);
+        forget(self);
+        self.fleet.apps = apps;
+    }
+
+    pub(super) fn check_response(&mut self, call: OpenCall, list: &InstanceList) {
+        if list.service != call.service {
+            return self.report(format!("{call:?} gets another service: {list:?}"));
+        }
+        self.check_step(call.app, call.target, list);
+        let (now, checks) = (self.now.monotonic, &self.fleet.checks);
+        let provider = &self.fleet.apps[call.app].provider;
+        if call.kind != CallKind::Verify(provider.revision)
+            || call.app == OVERRIDDEN
+            || self.scenario.has_older_node
+        {
+            return;
+        }
+        let (shown, wanted) = (
+            list.healthy(call.app),
+            provider.is_wanted().then_some(provider.revision),
+        );
+        let is_right = if now.since(checks.disturbed_at) > GRACE_TIME {
+            shown == wanted
+        } else {
+            // An earlier connection or another node may still publish the instance.
+            let is_owner_late = now.since(call.sent_at) > limits::READ_BARRIER_TIMEOUT / 2;
+            wanted.is_none()
+                || list.instances.contains_key(&call.app)
+                || is_owner_late
+                || now.since(checks.unstable_at) < SETTLE_TIME
+        };
+        if !is_right {
+            self.report(format!(
+                "a query misses the acknowledged change of {provider:?}: {list:?}"
+            ));
+        }
+    }
+
+    /// Checks a list against the newest one that the application has had.
+    pub(super) fn check_step(&mut self, app: usize, from: Target, list: &InstanceList) {
+        let process = self.processes[from.node].as_ref();
+        if list.version.is_degraded() || process.is_none_or(|it| it.cluster != self.meta.cluster) {
+            return;
+        }
+        let newest = &mut self.fleet.apps[app].consumer.newest[list.service];
+        if newest.as_ref().is_some_and(|it| it.version >= list.version) {
+            return;
+        }
+        let Some(previous) = newest.replace(list.clone()) else {
+            return;
+        };
+        for &other in previous.instances.keys().filter(|&&it| it != OVERRIDDEN) {
+            let provider = &self.fleet.apps[other].provider;
+            let must_stay = provider.is_wanted()
+                && previous.healthy(other) >= Some(provider.wanted_from)
+                && provider.excused_until < self.now.monotonic;
+            if must_stay && list.healthy(other).is_none() {
+                self.report(format!("a living {:?} instance is dropped: a{other} for a{app}, {previous:?} to {list:?}", SDKS[other]));
+            }
+        }
+    }
+
+    pub(super) fn check_config_step(&mut self, app: usize, content: u64) {
+        let held = self.fleet.apps[app].grpc.config.0;
+        if content < held && !self.fleet.settings.has_lost_log {
+            self.report(format!(
+                "a config listener goes back: a{app} from {held} to {content}"
+            ));
+        }
+    }
+
+    /// The overridden instance never stops.
+    pub(super) fn check_ending(&mut self, ending: &Ending) {
+        self.report(format!(
+            "the override of a living instance ends: {ending:?}"
+        ));
+    }
+
+    /// Checks that each removal in a core's history has a possible cause.
+    pub(super) fn check_history(&mut self, node: usize, core: CoreId) {
+        let Some(history) = self
+            .process_mut(node)
+            .worker(core)
+            .engine
+            .data_mut()
+            .history()
+        else {
+            return;
+        };
+        let blocks = Vec::from_iter(history.take_blocks());
+        for entry in blocks.iter().flat_map(|it| entries_in(it.records())) {
+            let Some(app) = self
+                .fleet
+                .apps
+                .iter()
+                .position(|it| entry.address == it.provider.address())
+            else {
+                continue;
+            };
+            let (provider, is_removal) = (
+                &self.fleet.apps[app].provider,
+                entry.change == Change::Removed,
+            );
+            self.fleet
+                .checks
+                .is_removed_in_history
+                .insert(app, is_removal);
+            let is_possible = match entry.cause {
+                Cause::Deregistered => provider.has_deregistered,
+                // During a handover, the home's removal may arrive before that of the other node.
+                Cause::Moved => !provider.is_wanted() || provider.wanted_from > 1,
+                cause => {
+                    [Cause::HeartbeatTimeout, Cause::GraceExpired, Cause::Resync].contains(&cause)
+                }
+            };
+            if is_removal && !is_possible {
+                self.report(format!(
+                    "the history has a wrong cause: {entry:?} for {provider:?}"
+                ));
+            }
+        }
+    }
+
+    pub(super) fn check_fleet(&mut self) {
+        let (now, checks) = (self.now.monotonic, &mut self.fleet.checks);
+        let quiet_for = now.since(checks.disturbed_at);
+        if checks.due_at <= now && quiet_for > RECOVERY_TIME {
+            checks.due_at = now + CHECK_INTERVAL;
+            if let Err(what) = self
+                .check_calls()
+                .and_then(|()| self.check_caches(quiet_for))
+            {
+                self.report(what);
+            }
+        }
+    }
+
+    /// Runs until every check has applied.
+    pub(in crate::owners) fn run_until_fleet_is_checked(&mut self) -> Result<(), String> {
+        let deadline = self.now.monotonic + 3 * GRACE_TIME;
+        while self.scenario.has_fleet
+            && self.now.monotonic.since(self.fleet.checks.disturbed_at)
+                < GRACE_TIME + POLL_INTERVAL + 2 * CHECK_INTERVAL
+        {
+            if self.now.monotonic > deadline {
+                self.report("the cluster does not settle".to_owned());
+            }
+            self.tick(Duration::from_millis(100))?;
+        }
+        Ok(())
+    }
+
+    fn check_calls(&self) -> Result<(), String> {
+        let is_late = |it: &&OpenCall| {
+            self.is_alive(it.target) && self.now.monotonic.since(it.sent_at) > RECOVERY_TIME
+        };
+        if let Some(call) = self.fleet.calls.values().find(is_late) {
+            return Err(format!("a call gets no response: {call:?}"));
+        }
+        let workers = self.processes.iter().flatten().flat_map(|it| &it.workers);
+        let mut clients = workers
+            .flat_map(|it| &it.gateway)
+            .flat_map(|it| it.table.lease_clients());
+        let mut seen = BTreeSet::new();
+        let twice = clients.find(|&it| !seen.insert(it));
+        twice.map_or(Ok(()), |it| {
+            Err(format!("two nodes publish a lease: {it:?}"))
+        })
+    }
+
+    fn check_caches(&self, quiet_for: Duration) -> Result<(), String> {
+        let settings = &self.fleet.settings;
+        let has_config = self.now.monotonic.since(settings.config_changed_at) > SETTLE_TIME;
+        for (app, one) in self
+            .fleet
+            .apps
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.sdk != Sdk::Persistent)
+        {
+            let is_grpc = matches!(one.sdk, Sdk::Java2 | Sdk::Go);
+            if is_grpc && has_config && one.grpc.config.0 != settings.config {
+                return Err(format!(
+                    "a config listener is behind: a{app} lacks {}",
+                    settings.config
+                ));
+            }
+            // Pushes of several nodes may overtake each other. The next poll repairs that.
+            let lag = POLL_INTERVAL * u32::from(one.sdk == Sdk::Java1);
+            for (other, provider) in self.fleet.apps.iter().map(|it| &it.provider).enumerate() {
+                let cached = one.consumer.cache[provider.service].as_ref();
+                let is_consumed = is_grpc || provider.service == app % SERVICES;
+                if is_consumed
+                    && !cached.is_some_and(|it| self.is_right(other, it, quiet_for - lag, lag))
+                {
+                    let (sdk, of) = (one.sdk, SDKS[other]);
+                    return Err(format!(
+                        "a {sdk:?} cache is wrong about a {of:?} instance: a{app} has {cached:?} for {provider:?}"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a list that is `lag` old may show an application's instance as it does.
+    fn is_right(
+        &self,
+        app: usize,
+        list: &InstanceList,
+        quiet_for: Duration,
+        lag: Duration,
+    ) -> bool {
+        let provider = &self.fleet.apps[app].provider;
+        let Some(age) = self
+            .now
+            .monotonic
+            .since(provider.changed_at)
+            .checked_sub(SETTLE_TIME + lag)
+        else {
+            return true;
+        };
+        let (shown, is_listed) = (list.healthy(app), list.instances.contains_key(&app));
+        if provider.is_offline {
+            return !is_listed;
+        }
+        if quiet_for <= GRACE_TIME {
+            let may_be_missing = quiet_for <= RECOVERY_TIME
+                || provider.excused_until > self.now.monotonic
+                || SDKS[app] == Sdk::V1(90);
+            return shown.is_some() || !provider.is_wanted() || may_be_missing;
+        }
+        let is_removed = self.fleet.checks.is_removed_in_history.get(&app);
+        match (provider.intent, SDKS[app]) {
+            (Intent::Registered, _) => {
+                shown == Some(provider.revision) && is_removed != Some(&true)
+            }
+            (Intent::Silent, Sdk::V1(ttl)) if age.as_secs() < ttl => true,
+            (Intent::Silent, Sdk::Java1) if age < limits::NACOS_HEARTBEAT_EXPIRY => {
+                shown.is_none() || age < limits::NACOS_HEARTBEAT_TIMEOUT
+            }
+            _ => !is_listed && is_removed != Some(&false),
+        }
+    }
+}

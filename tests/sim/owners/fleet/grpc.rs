@@ -1,0 +1,247 @@
+//! The Nacos SDKs for Java 2.x and Go 2.x, as their sources behave with default settings.
+//!
+//! Both try the servers in turn, and notice a silent host by a health check. Java registers and
+//! subscribes again on a timer, discards the responses to that, and stores other responses on the
+//! caller's thread. Go does it right after the reconnect.
+
+use std::time::Duration;
+
+use rollcall_core::gateway_table::ClientKind;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::ConnectId;
+use rollcall_core::model::version::DatumVersion;
+
+use super::gateway::{GatewayInput, Request};
+use super::lists::InstanceList;
+use super::{CallKind, OpenCall, Reach, SDKS, SERVICES, Sdk, Target};
+use crate::owners::nodes::ClusterWorld;
+use crate::random::Random;
+
+/// The timeout of a call and of a connect, and the period of Java's redo task.
+const TIMEOUT: Duration = Duration::from_secs(3);
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+/// How long the caller's thread may take to store a response.
+const STORE_MS_MAX: u64 = 100;
+
+#[derive(Default)]
+pub(super) struct GrpcState {
+    pub(super) wire: Option<(Target, ConnectId)>,
+    server: usize,
+    failed_connects: u32,
+    connects_at: Instant,
+    heard_at: Instant,
+    /// The silence after which the health check has failed.
+    patience: Duration,
+    redoes_at: Instant,
+    /// The revision that the application has passed to the SDK, and the one that this connection has confirmed.
+    attempted: u32,
+    confirmed: u32,
+    is_subscribed: [bool; SERVICES],
+    pushed: [Option<DatumVersion>; SERVICES],
+    /// The responses that their callers are about to store.
+    storing: Vec<(Instant, InstanceList)>,
+    /// The content of the config entry, and its MD5.
+    pub(super) config: (u64, String),
+}
+
+impl GrpcState {
+    pub(super) fn new(random: &mut Random) -> Self {
+        Self {
+            server: random.index(420),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_repeat(&self, list: &InstanceList) -> bool {
+        self.wire.is_some() && self.pushed[list.service] == Some(list.version)
+    }
+
+    pub(super) fn on_push(&mut self, list: &InstanceList) {
+        self.pushed[list.service] = Some(list.version);
+    }
+}
+
+impl ClusterWorld {
+    pub(super) fn run_grpc(&mut self, app: usize) {
+        let now = self.now.monotonic;
+        let storing = &mut self.fleet.apps[app].grpc.storing;
+        for (_, list) in Vec::from_iter(storing.extract_if(.., |(at, _)| *at <= now)) {
+            self.store_list(app, list);
+        }
+        self.keep_connected(app);
+        let one = &mut self.fleet.apps[app];
+        let (state, provider) = (&mut one.grpc, &mut one.provider);
+        let is_new =
+            std::mem::replace(&mut state.attempted, provider.revision) != provider.revision;
+        provider.is_written |= state.wire.is_none() || now.since(provider.changed_at) >= TIMEOUT;
+        let redoes = state.redoes_at <= now;
+        if redoes {
+            state.redoes_at = now + TIMEOUT;
+        }
+        let is_subscribed = state.is_subscribed;
+        if is_new || redoes && state.confirmed != provider.revision {
+            let (kind, service) = (CallKind::Write(provider.revision), provider.service);
+            let request = match provider.is_wanted() {
+                true => Request::Register(provider.instance()),
+                false => Request::Deregister(provider.instance()),
+            };
+            self.call_grpc(app, kind, service, request);
+        }
+        for service in (0..SERVICES).filter(|&it| redoes && !is_subscribed[it]) {
+            let is_stored =
+                SDKS[app] == Sdk::Go || self.fleet.apps[app].consumer.cache[service].is_none();
+            let kind = if is_stored {
+                CallKind::Subscribe
+            } else {
+                CallKind::Resubscribe
+            };
+            self.call_grpc(app, kind, service, Request::Subscribe);
+        }
+    }
+
+    fn keep_connected(&mut self, app: usize) {
+        let now = self.now.monotonic;
+        let Some((target, id)) = self.fleet.apps[app].grpc.wire else {
+            return self.connect_grpc(app);
+        };
+        let reach = self.reach(target);
+        let state = &mut self.fleet.apps[app].grpc;
+        match reach {
+            Reach::Answers if now.since(state.heard_at) >= HEALTH_CHECK_INTERVAL => {
+                state.heard_at = now;
+                self.send_to(target, GatewayInput::HealthCheck(id));
+            }
+            Reach::Answers => {}
+            Reach::Silent if now.since(state.heard_at) < state.patience => {}
+            Reach::Silent | Reach::Resets => {
+                state.wire = None;
+                self.send_to(target, GatewayInput::Close(id));
+            }
+        }
+    }
+
+    fn connect_grpc(&mut self, app: usize) {
+        let (now, nodes) = (self.now.monotonic, self.processes.len());
+        let state = &mut self.fleet.apps[app].grpc;
+        if now < state.connects_at || !state.storing.is_empty() {
+            return;
+        }
+        (state.server, state.failed_connects) = (state.server + 1, state.failed_connects + 1);
+        let (node, pause) = (
+            state.server % nodes,
+            RECONNECT_PAUSE * (state.failed_connects / nodes as u32 + 1),
+        );
+        let target = match self.dial_node(node) {
+            Ok(target) if self.reach(target) == Reach::Answers => target,
+            failed => {
+                let waited = TIMEOUT * u32::from(failed != Err(Reach::Resets));
+                self.fleet.apps[app].grpc.connects_at = now + waited + pause;
+                return;
+            }
+        };
+        let (id, jitter) = (
+            self.open_for(app, target, ClientKind::Grpc),
+            self.fleet.delay(5_500),
+        );
+        self.log(|| format!("a{app} connects to {target:?}"));
+        let one = &mut self.fleet.apps[app];
+        let is_go = one.sdk == Sdk::Go;
+        one.grpc = GrpcState {
+            wire: Some((target, id)),
+            failed_connects: 0,
+            heard_at: now,
+            patience: Duration::from_secs(if is_go { 8 } else { 17 }) + jitter,
+            redoes_at: if is_go { now } else { one.grpc.redoes_at },
+            // A deregistration is not repeated on a new connection.
+            confirmed: one.provider.revision * u32::from(!one.provider.is_wanted()),
+            is_subscribed: Default::default(),
+            pushed: Default::default(),
+            ..std::mem::take(&mut one.grpc)
+        };
+        self.on_config(app, target, None);
+    }
+
+    fn call_grpc(&mut self, app: usize, kind: CallKind, service: usize, request: Request) {
+        if let Some((target, id)) = self.fleet.apps[app].grpc.wire {
+            self.call(app, kind, service, (target, Some(id)), request);
+        }
+    }
+
+    /// Several threads of an application call at once, while its own instance changes.
+    pub(super) fn look_up(&mut self, app: usize) {
+        let Some((target, id)) = self.fleet.apps[app].grpc.wire else {
+            return;
+        };
+        if self.fleet.random.chance(200) && self.is_alive(target) {
+            self.block_pushes(target, id);
+        }
+        for _ in 0..4 {
+            let service = self.fleet.random.index(SERVICES);
+            if self.fleet.random.chance(300) {
+                self.call_grpc(app, CallKind::Query, service, Request::Query);
+                continue;
+            }
+            if self.fleet.random.chance(300) {
+                self.call_grpc(app, CallKind::Query, service, Request::Unsubscribe);
+            }
+            self.call_grpc(app, CallKind::Subscribe, service, Request::Subscribe);
+        }
+        let provider = &mut self.fleet.apps[app].provider;
+        if provider.is_wanted() && provider.is_written {
+            provider.change(self.now.monotonic, provider.intent);
+        }
+    }
+
+    pub(super) fn on_grpc_response(
+        &mut self,
+        call: OpenCall,
+        is_ok: bool,
+        list: Option<InstanceList>,
+    ) {
+        let (now, delay) = (self.now.monotonic, self.fleet.delay(STORE_MS_MAX));
+        // The caller has timed out, or its thread was interrupted.
+        let is_cancelled =
+            now.since(call.sent_at) > TIMEOUT || !self.calm && self.fleet.random.chance(30);
+        let one = &mut self.fleet.apps[call.app];
+        if one.grpc.wire != call.connection.map(|id| (call.target, id)) {
+            return;
+        }
+        let is_ok = is_ok && !is_cancelled;
+        match call.kind {
+            CallKind::Write(revision) if is_ok && revision == one.provider.revision => {
+                (one.grpc.confirmed, one.provider.is_written) = (revision, true);
+                self.call_grpc(
+                    call.app,
+                    CallKind::Verify(revision),
+                    call.service,
+                    Request::Query,
+                );
+            }
+            CallKind::Subscribe | CallKind::Resubscribe => {
+                one.grpc.is_subscribed[call.service] = is_ok;
+                let stored = list.filter(|_| is_ok && call.kind == CallKind::Subscribe);
+                one.grpc
+                    .storing
+                    .extend(stored.map(|list| (now + delay, list)));
+            }
+            _ => {}
+        }
+    }
+
+    /// Stores new content of the config entry, whatever it is, and listens again.
+    pub(super) fn on_config(&mut self, app: usize, from: Target, content: Option<(u64, String)>) {
+        let Some((target, id)) = self.fleet.apps[app].grpc.wire.filter(|(it, _)| *it == from)
+        else {
+            return;
+        };
+        if let Some(content) = content {
+            self.check_config_step(app, content.0);
+            self.fleet.apps[app].grpc.config = content;
+        }
+        self.send_to(
+            target,
+            GatewayInput::Listen(id, self.fleet.apps[app].grpc.config.1.clone()),
+        );
+    }
+}

@@ -1,0 +1,95 @@
+//! The lists that an application receives, and the cache of its SDK.
+
+use std::collections::BTreeMap;
+
+use rollcall_core::gateway_table::{CallResult, Reply};
+use rollcall_core::model::version::DatumVersion;
+
+use super::{SERVICES, Sdk};
+use crate::owners::nodes::ClusterWorld;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct InstanceList {
+    pub(super) service: usize,
+    pub(super) version: DatumVersion,
+    /// `lastRefTime` of a Nacos list.
+    pub(super) ref_time: u64,
+    /// The revision and the health of each application's instance.
+    pub(super) instances: BTreeMap<usize, (u32, bool)>,
+}
+
+#[derive(Default)]
+pub(super) struct Consumer {
+    /// What the application gets from its SDK.
+    pub(super) cache: [Option<InstanceList>; SERVICES],
+    /// The list of an owner with the highest version so far.
+    pub(super) newest: [Option<InstanceList>; SERVICES],
+}
+
+fn number_after(text: &str, prefix: &str) -> Option<u64> {
+    let (_, rest) = text.split_once(prefix)?;
+    rest.split(|it: char| !it.is_ascii_digit())
+        .next()?
+        .parse()
+        .ok()
+}
+
+impl InstanceList {
+    /// Reads a list in the Nacos or the `/v1` format. A JSON parser would take most of a run's time.
+    pub(super) fn parse(json: &[u8], version: DatumVersion) -> Self {
+        let text = str::from_utf8(json).expect("JSON");
+        let ref_time = number_after(text, "\"lastRefTime\":");
+        let (start, weight, unhealthy) = match ref_time {
+            Some(_) => ("\"ip\":\"10.1.0", "\"weight\":", "\"healthy\":false"),
+            None => ("\"value\":\"10.1.0", "weight=", "healthy=false"),
+        };
+        let instances = text.split(start).skip(1).map(|entry| {
+            let app = number_after(entry, ".").expect("an address") as usize;
+            (
+                app,
+                (
+                    number_after(entry, weight).unwrap_or(1) as u32,
+                    !entry.contains(unhealthy),
+                ),
+            )
+        });
+        Self {
+            service: number_after(text, "fleet-").expect("a service") as usize,
+            version,
+            ref_time: ref_time.unwrap_or_default(),
+            instances: instances.collect(),
+        }
+    }
+
+    pub(super) fn of_response(result: &CallResult, version: DatumVersion) -> Option<Self> {
+        match result {
+            Ok(Reply::List(json)) => Some(Self::parse(json, version)),
+            _ => None,
+        }
+    }
+
+    /// The revision of an instance that would get calls.
+    pub(super) fn healthy(&self, app: usize) -> Option<u32> {
+        let (revision, is_healthy) = self.instances.get(&app)?;
+        is_healthy.then_some(*revision)
+    }
+}
+
+impl ClusterWorld {
+    /// The last write wins, except that the Go SDK takes only a later list.
+    pub(super) fn store_list(&mut self, app: usize, list: InstanceList) {
+        let app = &mut self.fleet.apps[app];
+        let cached = &mut app.consumer.cache[list.service];
+        // No node knows such a version any more, as for a Bolt subscriber.
+        let is_known =
+            |it: &&InstanceList| !(it.version.is_degraded() && self.has_lost_degraded_versions);
+        if app.sdk != Sdk::Go
+            || cached
+                .as_ref()
+                .filter(is_known)
+                .is_none_or(|it| it.ref_time < list.ref_time)
+        {
+            *cached = Some(list);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The instance of an application, and what the application has asked for.
+
+use rollcall_core::machine::Instant;
+use rollcall_core::protocol::nacos::Instance;
+
+use super::SERVICES;
+use crate::random::Random;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Intent {
+    Registered,
+    Deregistered,
+    /// It has stopped renewing.
+    Silent,
+}
+
+#[derive(Debug)]
+pub(super) struct Provider {
+    number: usize,
+    port: u64,
+    pub(super) service: usize,
+    pub(super) intent: Intent,
+    /// Each change raises it. It is published as the weight.
+    pub(super) revision: u32,
+    /// The instance has been wanted without a break since this revision.
+    pub(super) wanted_from: u32,
+    pub(super) changed_at: Instant,
+    /// The application's call has returned.
+    pub(super) is_written: bool,
+    pub(super) is_offline: bool,
+    pub(super) has_deregistered: bool,
+    /// Until then, no design could keep it listed.
+    pub(super) excused_until: Instant,
+}
+
+impl Provider {
+    pub(super) fn new(number: usize, random: &mut Random, now: Instant) -> Self {
+        Self {
+            number,
+            port: 1 + random.below(60_000),
+            service: random.index(SERVICES),
+            intent: Intent::Registered,
+            revision: 1,
+            wanted_from: 1,
+            changed_at: now,
+            is_written: false,
+            is_offline: false,
+            has_deregistered: false,
+            excused_until: Instant::default(),
+        }
+    }
+
+    pub(super) fn change(&mut self, now: Instant, intent: Intent) {
+        self.revision += 1;
+        if self.intent != Intent::Registered {
+            self.wanted_from = self.revision;
+        }
+        self.has_deregistered |= intent == Intent::Deregistered;
+        (self.intent, self.changed_at, self.is_written) = (intent, now, intent == Intent::Silent);
+    }
+
+    pub(super) fn toggle_override(&mut self, now: Instant) {
+        (self.is_offline, self.changed_at) = (!self.is_offline, now);
+    }
+
+    pub(super) fn is_wanted(&self) -> bool {
+        self.intent == Intent::Registered
+    }
+
+    pub(super) fn address(&self) -> String {
+        format!("10.1.0.{}:{}", self.number, self.port)
+    }
+
+    pub(super) fn instance(&self) -> Instance {
+        let instance = Instance::parse(&self.address()).expect("an address");
+        Instance {
+            weight: self.revision.into(),
+            ..instance
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! What the fleet keeps in the Raft log: persistent instances, an override and a config entry. Each is
+//! committed as soon as there is a leader.
+
+use rollcall_core::gateway::config::{key_of, put_command};
+use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWriter, WriteStep};
+use rollcall_core::machine::Instant;
+use rollcall_core::meta::cluster::{ClusterCommand, ClusterId};
+use rollcall_core::meta::config::ConfigKey;
+use rollcall_core::meta::{MetaCommand, overrides, time_scale};
+use rollcall_core::protocol::nacos::config::{ConfigName, ConfigPublish};
+use rollcall_core::protocol::nacos::ref_time::TimeScale;
+use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
+
+use super::{OVERRIDDEN, SDKS, Sdk, service};
+use crate::owners::nodes::ClusterWorld;
+
+const OFFLINE: &str =
+    r#"{"entries":[{"scope":"keyless","author":"operator","edits":{"enabled":false}}]}"#;
+
+#[derive(Default)]
+pub(super) struct SettingsWriter {
+    /// The cluster and the generation that the writes went to.
+    log: Option<(ClusterId, u32)>,
+    /// Committed writes may have been lost with a log.
+    pub(super) has_lost_log: bool,
+    /// The content of the config entry.
+    pub(super) config: u64,
+    pub(super) config_changed_at: Instant,
+    written_config: u64,
+    written_override: Option<bool>,
+}
+
+pub(super) fn config_name() -> ConfigName {
+    ConfigName {
+        data_id: "app".to_owned(),
+        group: "G".to_owned(),
+        tenant: String::new(),
+    }
+}
+
+pub(super) fn config_key() -> ConfigKey {
+    key_of(&config_name()).expect("a valid name")
+}
+
+impl SettingsWriter {
+    pub(super) fn change_config(&mut self, now: Instant) {
+        (self.config, self.config_changed_at) = (self.config + 1, now);
+    }
+}
+
+impl ClusterWorld {
+    pub(super) fn write_settings(&mut self) {
+        let log = (self.meta.cluster, self.meta.state().generation());
+        if self.fleet.settings.log != Some(log) {
+            self.begin_log(log);
+        }
+        if self.meta.leader.is_none() {
+            return;
+        }
+        for app in (0..SDKS.len()).filter(|&it| SDKS[it] == Sdk::Persistent) {
+            if !self.fleet.apps[app].provider.is_written {
+                self.store_instance(app);
+            }
+        }
+        let is_offline = self.fleet.apps[OVERRIDDEN].provider.is_offline;
+        if self.fleet.settings.written_override.replace(is_offline) != Some(is_offline) {
+            self.store_override(is_offline);
+        }
+        let settings = &mut self.fleet.settings;
+        if std::mem::replace(&mut settings.written_config, settings.config) != settings.config {
+            let publish = ConfigPublish {
+                content: settings.config.to_string(),
+                ..ConfigPublish::default()
+            };
+            let command = put_command(config_key(), publish, self.now.wall_ms);
+            self.commit_setting(MetaCommand::Config(command.expect("a valid entry")));
+        }
+    }
+
+    /// The operator writes everything again after the meta nodes have lost data.
+    fn begin_log(&mut self, log: (ClusterId, u32)) {
+        let settings = &mut self.fleet.settings;
+        settings.has_lost_log = settings.log.replace(log).is_some();
+        (settings.written_config, settings.written_override) = (0, None);
+        let has_lost_log = settings.has_lost_log;
+        for app in (0..SDKS.len()).filter(|&it| has_lost_log && SDKS[it] == Sdk::Persistent) {
+            self.fleet.apps[app].provider.is_written = false;
+            self.excuse(app);
+        }
+        let command = time_scale::command(self.meta.state().settings(), TimeScale::Milliseconds);
+        self.commit_setting(command);
+    }
+
+    fn store_instance(&mut self, app: usize) {
+        let provider = &mut self.fleet.apps[app].provider;
+        let instance = Instance {
+            ephemeral: false,
+            ..provider.instance()
+        };
+        let persistent = PersistentInstance {
+            service: service(provider.service),
+            instance,
+        };
+        let change = match provider.is_wanted() {
+            true => StoredChange::Register(persistent),
+            false => StoredChange::Deregister(persistent),
+        };
+        let write = StoredWrite {
+            author: Author::default(),
+            address: Author::ADDRESS.ip(),
+            change,
+        };
+        let step = StoredWriter::default().step(&write, self.meta.state().settings());
+        let step = step.expect("it is allowed");
+        provider.is_written = !matches!(step, WriteStep::Prepare(_));
+        if let WriteStep::Prepare(command) | WriteStep::Finish(command) = step {
+            self.commit_setting(command);
+        }
+    }
+
+    fn store_override(&mut self, is_offline: bool) {
+        let version = self.next_number().cast_signed();
+        let provider = &self.fleet.apps[OVERRIDDEN].provider;
+        let address = provider.address().parse().expect("an address");
+        let data_info_id = overrides::id(&self.fleet.services[provider.service], &address);
+        self.commit_setting(match is_offline {
+            true => MetaCommand::Put {
+                data_info_id,
+                version,
+                value: OFFLINE.into(),
+            },
+            false => MetaCommand::Remove {
+                data_info_id,
+                version,
+            },
+        });
+    }
+
+    fn commit_setting(&mut self, command: MetaCommand) {
+        self.meta
+            .log
+            .commit_admin_command(ClusterCommand::Admin(command));
+    }
+}
