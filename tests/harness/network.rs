@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::fs::File;
 use std::net::Ipv4Addr;
 use std::os::fd::AsFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -35,6 +35,23 @@ pub struct Host {
     pub namespace: String,
     /// The host's address.
     pub ip: Ipv4Addr,
+    /// A file that the host's nodes read instead of the kernel's boot id. To them, a change of its content is a reboot.
+    pub boot_id_file: Option<PathBuf>,
+}
+
+impl Host {
+    /// The command that runs a program on this host.
+    pub(crate) fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.namespace]);
+        if let Some(file) = &self.boot_id_file {
+            let script = r#"mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@""#;
+            command.args(["unshare", "--mount", "sh", "-c", script]);
+            command.arg(file);
+        }
+        command.arg(program);
+        command
+    }
 }
 
 /// The faults applied to packets between hosts.
@@ -91,6 +108,7 @@ impl Network {
         let host = |number: u8| Host {
             namespace: format!("rollcall-{}-{network}-{number}", std::process::id()),
             ip: Ipv4Addr::new(10, 77, 0, number),
+            boot_id_file: None,
         };
         let (test_host, hosts) = (host(254), (1..=hosts).map(host).collect::<Vec<_>>());
         let original_namespace =
@@ -218,7 +236,9 @@ impl Drop for Network {
 
 /// Creates a host's namespace and interface, and moves the calling thread into the namespace.
 fn interface(host: &Host) -> SyncDevice {
-    let Host { namespace, ip: at } = host;
+    let Host {
+        namespace, ip: at, ..
+    } = host;
     ip(&format!("netns add {namespace}"));
     ip(&format!("-n {namespace} link set lo up"));
     enter_namespace(&File::open(format!("/run/netns/{namespace}")).expect("it exists"));

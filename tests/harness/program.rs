@@ -170,11 +170,7 @@ impl Options {
     pub fn command(&self, addresses: &Addresses, data_dir: &Path) -> Command {
         epoll_tier::prepare_thread();
         let mut command = match &self.host {
-            Some(Host { namespace, .. }) => {
-                let mut there = Command::new("ip");
-                there.args(["netns", "exec", namespace]).arg(binary());
-                there
-            }
+            Some(host) => host.command(binary()),
             None => Command::new(binary()),
         };
         let listen = |address: SocketAddr| match self.is_on_localhost {

@@ -13,6 +13,7 @@ mod isolation;
 mod loopback;
 mod meta_disk;
 mod migration;
+mod nacos_faults;
 mod network_faults;
 mod node_faults;
 mod orchestration;

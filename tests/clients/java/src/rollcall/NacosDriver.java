@@ -25,6 +25,7 @@ public class NacosDriver extends Commanded {
     private final Properties properties = new Properties();
     private final NacosConfigCommands configs = new NacosConfigCommands(this);
     private final NacosLookupCommands lookups = new NacosLookupCommands(this, properties);
+    private final NacosThreadCommands threads = new NacosThreadCommands(this);
     private NamingMaintainService maintenance;
     NamingService naming;
 
@@ -46,6 +47,8 @@ public class NacosDriver extends Commanded {
                 case "services" -> services(command);
                 case "look_up" -> lookups.lookUp(values(command));
                 case "look_up_and_register" -> lookups.lookUpAndRegister(command);
+                case "concurrently" -> threads.performConcurrently(command);
+                case "keep_looking_up" -> threads.keepLookingUp(command);
                 default -> configs.perform(command);
             }
         } catch (NacosException e) {
