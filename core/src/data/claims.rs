@@ -10,6 +10,8 @@ use std::sync::Arc;
 use crate::cluster::exchange::Removal;
 use crate::cluster::replication::ReplicatedClaim;
 use crate::model::publisher::{Holder, Precedence, Publisher};
+use crate::protocol::instance_text::has_unavailable;
+use crate::protocol::nacos::Instance;
 
 /// One session's registration under an id.
 #[derive(Debug)]
@@ -45,6 +47,20 @@ impl Claim {
 
     fn is_active(&self) -> bool {
         !self.is_forbidden && !self.is_held
+    }
+
+    fn is_overdue_lease(&self) -> bool {
+        let (connection, texts) = (
+            self.publisher.holder.connect_id,
+            self.publisher.boxes.texts(),
+        );
+        let mut instances = texts
+            .flatten()
+            .filter_map(|it| Instance::parse(&it.to_string_lossy()));
+        connection.is_gateway()
+            && !connection.is_grpc()
+            && has_unavailable(&self.publisher)
+            && instances.any(|it| it.ephemeral && !it.healthy)
     }
 
     fn awaits_client(&self) -> bool {
@@ -180,8 +196,10 @@ impl Claims {
         others.any(|other| !other.is_forbidden)
     }
 
-    /// Takes out the claim to list. A held claim wins only if there is no other.
+    /// Takes out the claim to list. A held claim wins only if there is no other. So does an overdue
+    /// lease: its renewals may go to a node that cannot reach its home.
     pub(super) fn elect(&mut self) -> Option<Claim> {
+        let is_contested = self.0.len() > 1;
         let claims = self.0.iter().enumerate();
         let (index, _) =
             claims
@@ -189,6 +207,7 @@ impl Claims {
                 .max_by_key(|(_, claim)| {
                     (
                         !claim.is_held,
+                        !(is_contested && claim.is_overdue_lease()),
                         claim.publisher.precedence,
                         claim.publisher.holder,
                     )

@@ -150,6 +150,11 @@ impl Homes {
         self.nodes.iter().any(|it| it.is_older)
     }
 
+    /// Whether this node belongs to a cluster.
+    pub fn is_cluster(&self) -> bool {
+        !self.nodes.is_empty()
+    }
+
     /// Whether this node is cut off from the cluster.
     pub fn is_isolated(&self) -> bool {
         self.nodes.iter().any(|it| it.is_unreachable)

@@ -14,8 +14,8 @@ pub const NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX: usize = 8;
 /// Maximum number of commands for one change of a setting or of a persistent instance: one for
 /// each instance that makes room, and for each concurrent write of the same value that wins.
 pub const STORED_WRITE_STEPS_MAX: usize = 256;
-/// How long a node keeps publishing a persistent instance that has a new home.
-pub const NACOS_PERSISTENT_HANDOVER: Duration = Duration::from_secs(2);
+/// How long a node keeps publishing a persistent instance that has a new home. A home that cannot publish it is removed from the cluster in less time.
+pub const NACOS_PERSISTENT_HANDOVER: Duration = Duration::from_secs(20);
 /// Interval between the rounds in which health probes start.
 pub const PROBE_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of log lines about persistent instances that are not probed or not published, per

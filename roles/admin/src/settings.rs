@@ -98,7 +98,7 @@ fn unavailable(error: &impl ToString) -> ApiError {
 }
 
 /// Waits until this node has applied every change that any node has acknowledged.
-pub(crate) async fn catch_up(node: &dyn AdminNode) -> Result<(), ProposalError> {
+pub async fn catch_up(node: &dyn AdminNode) -> Result<(), ProposalError> {
     if node.cluster().is_none() {
         return Ok(());
     }

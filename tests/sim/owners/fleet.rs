@@ -184,9 +184,7 @@ impl ClusterWorld {
             return;
         }
         self.note_disturbances();
-        for delivery in std::mem::take(&mut self.fleet.inbox) {
-            self.deliver_to_app(delivery);
-        }
+        self.flush_deliveries();
         self.write_settings();
         for (app, sdk) in SDKS.into_iter().enumerate() {
             match sdk {
@@ -218,6 +216,12 @@ impl ClusterWorld {
         if intent == Intent::Registered || provider.intent == Intent::Registered {
             provider.change(now, intent);
             self.log(|| format!("a{app} wants {:?}", self.fleet.apps[app].provider));
+        }
+    }
+
+    fn flush_deliveries(&mut self) {
+        for delivery in std::mem::take(&mut self.fleet.inbox) {
+            self.deliver_to_app(delivery);
         }
     }
 

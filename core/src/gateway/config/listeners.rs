@@ -63,6 +63,8 @@ struct Listen {
     grant: ConfigGrant,
     /// If not, the listen is silent until the permission returns.
     is_allowed: bool,
+    /// The client has no newer content than this node.
+    is_verified: bool,
     /// The number of the notification in flight.
     sent: Option<u64>,
 }
@@ -132,6 +134,22 @@ impl ConfigListeners {
         self.ready.extend(waiting.map(|(&id, _)| id));
     }
 
+    /// Whether a client may have brought newer content from another node. The driver must then pass a
+    /// Raft barrier first, because a node notices only after a while that it is behind.
+    pub fn needs_barrier(&self, id: Option<ListenerId>, request: &ListenRequest) -> bool {
+        let known = id.and_then(|id| self.listeners.get(&id));
+        let is_verified = |key| {
+            known
+                .and_then(|it| it.listens.get(key))
+                .is_some_and(|it: &Listen| it.is_verified)
+        };
+        let mut changed = request
+            .listens
+            .iter()
+            .filter(|it| it.is_allowed && !it.is_current);
+        !self.may_be_behind && changed.any(|it| !is_verified(&it.key))
+    }
+
     /// The entries that the response to a request reports as changed. While this node may be behind,
     /// the client is notified of them later instead.
     pub fn changes_for(&self, request: &ListenRequest) -> Vec<ConfigName> {
@@ -172,7 +190,9 @@ impl ConfigListeners {
             if requested.is_current || !requested.is_allowed {
                 listener.settle(&key);
             }
+            let was_verified = listener.listens.get(&key).is_some_and(|it| it.is_verified);
             let listen = Listen {
+                is_verified: was_verified || requested.is_current || !self.may_be_behind,
                 grant: request.grant.clone(),
                 is_allowed: requested.is_allowed,
                 sent: listener.listens.get(&key).and_then(|it| it.sent),

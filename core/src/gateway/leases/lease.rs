@@ -71,6 +71,9 @@ pub(super) struct Lease {
     pub(super) is_overdue: bool,
     /// The client waits for the result of its registration, and cannot renew meanwhile.
     pub(super) is_awaited: bool,
+    /// Another node has had a different text. Heartbeats raise the stamps of both, so only the
+    /// client can tell which is right.
+    pub(super) is_disputed: bool,
     pub(super) publication: Publication,
     /// The number of renewals since the lease was last published or checked.
     pub(super) unchecked_renewals: u8,
@@ -90,6 +93,7 @@ impl Lease {
             renewed_at: Instant::default(),
             is_overdue: false,
             is_awaited: false,
+            is_disputed: false,
             publication: Publication::Copy,
             unchecked_renewals: 0,
             handover_until: Instant::default(),
@@ -172,22 +176,27 @@ impl Lease {
         offer: LeaseOffer,
         sender: Option<HomeCandidate>,
     ) -> bool {
-        if offer.stamp <= self.stamp {
-            return false;
-        }
         let is_late = offer
             .terms
             .unhealthy_after
             .is_some_and(|it| offer.silence >= it);
-        let is_overdue = self.is_overdue && is_late;
-        let has_changed = self.terms.text != offer.terms.text || self.is_overdue != is_overdue;
+        let (has_resumed, has_other_text) = (
+            self.is_overdue && !is_late,
+            self.terms.text != offer.terms.text,
+        );
+        // A renewal counts whatever the clocks show.
+        self.renewed_at = self.renewed_at.max(now - offer.silence);
+        self.is_overdue &= is_late;
+        self.is_disputed |= has_other_text && !self.is_copy();
+        if offer.stamp <= self.stamp {
+            return has_resumed && !self.is_copy();
+        }
+        let has_changed = has_other_text || has_resumed;
         // The holder of a published lease is the caller whose grant the registration has.
         if has_changed || self.is_copy() {
             self.holder = offer.holder;
         }
         (self.terms, self.stamp) = (offer.terms, offer.stamp);
-        self.renewed_at = self.renewed_at.max(now - offer.silence);
-        self.is_overdue = is_overdue;
         self.sharing.shared = sender.map(|it| SharedState::new(it, offer.stamp));
         has_changed && !self.is_copy()
     }

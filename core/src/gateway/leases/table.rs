@@ -166,6 +166,7 @@ impl LeaseTable {
         self.store.update(&key, |lease| {
             lease.holder = write.caller.clone();
             lease.terms = terms.clone();
+            lease.is_disputed = false;
             lease.renew(now, stamp);
         });
         let interval_ms = terms.interval_ms;
@@ -209,7 +210,7 @@ impl LeaseTable {
         in_any_cluster: bool,
         out: &mut Effects,
     ) -> LeaseReply {
-        let mut shortest_ms = u32::MAX;
+        let (mut shortest_ms, mut is_disputed) = (u32::MAX, false);
         let keys = self.resolve(write, in_any_cluster);
         for key in &keys {
             let cause = self.store.update(key, |lease| {
@@ -219,6 +220,7 @@ impl LeaseTable {
                     lease.is_copy().then_some(Cause::Registered)
                 };
                 lease.renew(now, write.stamp);
+                is_disputed |= lease.is_disputed;
                 shortest_ms = shortest_ms.min(lease.terms.interval_ms);
                 cause
             });
@@ -227,7 +229,8 @@ impl LeaseTable {
                 None => self.check_if_due(key, out),
             }
         }
-        if keys.is_empty() {
+        // This makes the client register again.
+        if keys.is_empty() || is_disputed {
             return LeaseReply::Unknown;
         }
         LeaseReply::Renewed {

@@ -96,6 +96,10 @@ impl StoredListing {
     pub fn set_homes(&mut self, homes: StoredHomes) -> bool {
         let has_changed = self.homes.as_ref() != Some(&homes);
         self.homes = Some(homes);
+        if has_changed {
+            // The reload starts their handovers again.
+            self.moved.clear();
+        }
         has_changed
     }
 
@@ -134,18 +138,16 @@ impl StoredListing {
         };
         let homes = self.homes.as_ref();
         let is_here = homes.is_some_and(|homes| homes.is_here(&record.persistent.instance));
-        let is_listed = self.instances.get(id).is_some_and(|it| it.record == record);
-        match (is_here, is_listed) {
-            (true, true) => {
-                self.moved.remove(id);
-            }
-            (true, false) => self.list(now, id, record, grant),
-            // The new home may learn of the change later than this node.
-            (false, true) => {
-                let until = now + limits::NACOS_PERSISTENT_HANDOVER;
-                self.moved.entry(id.clone()).or_insert(until);
-            }
-            (false, false) => self.remove(id, Cause::Moved),
+        let is_current = self.instances.get(id).map(|it| it.record == record);
+        if is_here {
+            self.moved.remove(id);
+        } else if is_current.is_some() {
+            // The new home may learn of the change later than this node, or fail first.
+            let until = now + limits::NACOS_PERSISTENT_HANDOVER;
+            self.moved.entry(id.clone()).or_insert(until);
+        }
+        if is_current.map_or(is_here, |it| !it) {
+            self.list(now, id, record, grant);
         }
     }
 
@@ -224,7 +226,6 @@ impl StoredListing {
                 Cause::Replaced,
             ));
         }
-        self.moved.remove(id);
         self.instances.insert(id.clone(), listed);
     }
 

@@ -177,6 +177,8 @@ pub enum ControlRequest {
     ClusterPorts,
     /// Report which nodes can serve clients.
     Readiness,
+    /// Pass a Raft barrier.
+    CatchUp,
     /// Change the override of an instance.
     Override(Box<OverrideRequest>),
     /// List the instances of a service, or those at one address, with their overrides applied.
@@ -204,6 +206,8 @@ pub enum ControlResponse {
     ClusterPorts(ClusterPorts),
     /// The readiness of this node and its peers.
     Readiness(NodeReadiness),
+    /// The core has been sent every setting that was acknowledged before the request.
+    CaughtUp,
     /// Whether the override is as requested, or why not.
     Override(Result<(), Refusal>),
     /// The instances, including the disabled ones.

@@ -1,6 +1,6 @@
 //! Requests from a core to the control executor, which can query other nodes and propose changes.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
@@ -9,8 +9,10 @@ use futures_channel::oneshot;
 use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, ToControl};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
+use rollcall_core::machine::Instant;
 use rollcall_core::model::names::CoreId;
-use rollcall_io::executor::WakeHandle;
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::{WakeHandle, rt};
 
 use super::permit::{RequestPermit, RequestQueue};
 
@@ -30,6 +32,9 @@ pub struct ControlClient {
     reads: Rc<RequestQueue>,
     others: Rc<RequestQueue>,
     config_writes: Rc<RequestQueue>,
+    barriers: Rc<RequestQueue>,
+    /// When the last barrier began that this core has passed.
+    caught_up_at: Cell<Instant>,
 }
 
 struct PendingRequest {
@@ -48,6 +53,8 @@ impl ControlClient {
             writes: RequestQueue::new("writes", limits::NACOS_PERSISTENT_WRITES_MAX),
             reads: RequestQueue::new("queries", limits::NACOS_SERVICE_SCANS_MAX),
             others: RequestQueue::new("requests", limits::NACOS_CONTROL_REQUESTS_MAX),
+            barriers: RequestQueue::new("listeners", 1),
+            caught_up_at: Cell::default(),
             config_writes: RequestQueue::new("writes", limits::CONFIG_WRITES_PER_CORE_MAX),
         }
     }
@@ -95,6 +102,25 @@ impl ControlClient {
     pub(crate) async fn request(&self, request: ControlRequest) -> Option<ControlResponse> {
         let permit = self.others.acquire(NO_CLIENT).await.ok()?;
         self.exchange(permit, request).await.ok()
+    }
+
+    /// Waits until this core has every setting that any node has acknowledged. Clients that wait at
+    /// the same time share a barrier.
+    pub(super) async fn catch_up(&self, client: IpAddr) -> Result<(), Refusal> {
+        let asked_at = Clock::monotonic();
+        let caught_up = async {
+            let _turn = self.barriers.acquire(client).await.ok()?;
+            if self.caught_up_at.get() < asked_at {
+                let began_at = Clock::monotonic();
+                self.request(ControlRequest::CatchUp).await?;
+                self.caught_up_at.set(began_at);
+            }
+            Some(())
+        };
+        rt::timeout(limits::READ_BARRIER_TIMEOUT, caught_up)
+            .await
+            .flatten()
+            .ok_or_else(no_response)
     }
 
     /// Waits for a client's turn among the queries.

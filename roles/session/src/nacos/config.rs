@@ -145,7 +145,7 @@ impl Nacos {
             Op::Publish | Op::Remove => self.write_config(operation, request).await,
             Op::Search => self.search_configs(request).await,
             Op::ListNamespace => self.list_namespace_configs(request).await,
-            Op::Listen => Ok(self.poll_configs(request)),
+            Op::Listen => Ok(self.poll_configs(request).await),
             Op::Health => Ok(reply::typed(reply::TEXT, self.config_health().await)),
             Op::Unsupported(feature) => Err(unsupported(feature)),
         }

@@ -54,6 +54,10 @@ impl Control {
             ControlRequest::History(filter) => {
                 ControlResponse::History(admin::history::json_for_client(&*self, *filter).await)
             }
+            ControlRequest::CatchUp => {
+                admin::settings::catch_up(&*self).await.ok()?;
+                ControlResponse::CaughtUp
+            }
             ControlRequest::Readiness => ControlResponse::Readiness(admin::readiness(&*self)),
         })
     }

@@ -45,7 +45,7 @@ impl ClusterWorld {
     }
 
     pub(super) fn note_disturbances(&mut self) {
-        if !self.is_everyone_ready() || !self.is_stable() {
+        if !self.is_everyone_ready() || !self.calm && !self.is_stable() {
             self.fleet.checks.unstable_at = self.now.monotonic;
             self.note_fault();
         }
@@ -58,20 +58,16 @@ impl ClusterWorld {
 
     /// Forgets the lists so far, because no node may remember them.
     pub(in crate::owners) fn forget_fleet_history(&mut self) {
+        self.flush_deliveries();
         for app in 0..self.fleet.apps.len() {
             self.excuse(app);
-            let consumer = &mut self.fleet.apps[app].consumer;
-            consumer.newest = Default::default();
-            consumer
-                .cache
-                .iter_mut()
-                .flatten()
-                .for_each(|it| it.ref_time = 0);
+            self.fleet.apps[app].consumer.forget();
         }
     }
 
     /// Runs `forget` for the Bolt clients only. The disks have all instances of the fleet.
     pub(in crate::owners) fn sparing_fleet(&mut self, forget: fn(&mut Self)) {
+        self.flush_deliveries();
         let apps = std::mem::take(&mut self.fleet.apps);
         forget(self);
         self.fleet.apps = apps;

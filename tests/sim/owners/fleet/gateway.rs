@@ -26,7 +26,7 @@ use rollcall_core::session::{self, Session};
 use rollcall_core::support::tables::Seed;
 
 use super::lists::InstanceList;
-use super::settings::{config_key, config_name};
+use super::settings::{config_name, config_of};
 use super::{CallKind, Delivery, Target};
 use crate::owners::NEVER;
 use crate::owners::nodes::ClusterWorld;
@@ -223,28 +223,35 @@ impl SimGateway {
         }
     }
 
-    /// Returns the application, and the content that it reads if the entry is reported as changed.
+    /// Returns the content that the client reads if the entry is reported as changed. A barrier
+    /// passes once this core has the content `committed`, and until then the client listens again.
     fn listen(
         &mut self,
-        id: ConnectId,
+        (target, id): (Target, ConnectId),
         md5: String,
         settings: &MetaState,
-    ) -> Option<(usize, (u64, String))> {
-        let (app, store) = (*self.apps.get(&id)?, settings.configs());
+        committed: u64,
+    ) -> Option<Delivery> {
+        let (app, store, listener) = (
+            *self.apps.get(&id)?,
+            settings.configs(),
+            ListenerId::Stream(id),
+        );
         let listened = [ListenedConfig {
             name: config_name(),
             md5,
         }];
         let request = ListenRequest::new(&caller(app), &listened, &Guard::default(), store)
             .expect("it is valid");
+        let content = config_of(settings);
+        if self.listeners.needs_barrier(Some(listener), &request) && content.0 < committed {
+            return Some(Delivery::Config(app, target, None));
+        }
         self.listeners
-            .listen(ListenerId::Stream(id), &request, store)
+            .listen(listener, &request, store)
             .expect("there is room");
         self.listeners.changes_for(&request).first()?;
-        let entry = store.get(&config_key());
-        let content =
-            entry.map(|it| (it.content().parse().expect("a number"), it.md5().to_owned()));
-        Some((app, content.unwrap_or_default()))
+        Some(Delivery::Config(app, target, Some(content)))
     }
 
     fn on_settings(&mut self, now: Instant, session: &Session) {
@@ -325,7 +332,7 @@ impl ClusterWorld {
         input: GatewayInput,
     ) {
         let (now, target) = (self.now.monotonic, self.target_at(node, core));
-        let worker = self.process_mut(node).worker(core);
+        let worker = self.processes[node].as_mut().expect("it runs").worker(core);
         let (engine, gateway) = (
             &mut worker.engine,
             worker.gateway.as_mut().expect("it has one"),
@@ -341,10 +348,14 @@ impl ClusterWorld {
             GatewayInput::HealthCheck(id) => gateway.table.mark_active(id),
             GatewayInput::Close(id) => gateway.table.close(id, SocketEndedBy::Peer),
             GatewayInput::Listen(id, md5) => {
-                let read = gateway.listen(id, md5, engine.session().settings());
-                self.fleet
-                    .inbox
-                    .extend(read.map(|(app, it)| Delivery::Config(app, target, Some(it))));
+                let has_barrier = self.omitted != Some(OmittedRule::ListenersSpared);
+                let committed = config_of(self.meta.state().settings()).0 * u64::from(has_barrier);
+                self.fleet.inbox.extend(gateway.listen(
+                    (target, id),
+                    md5,
+                    engine.session().settings(),
+                    committed,
+                ));
             }
             GatewayInput::Lease(event) => gateway.table.on_lease_event(event),
             GatewayInput::Apply(command) => {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rollcall_core::gateway_table::ClientKind;
 use rollcall_core::machine::Instant;
+use rollcall_core::meta::cluster::ClusterId;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::model::version::DatumVersion;
 
@@ -28,6 +29,7 @@ const STORE_MS_MAX: u64 = 100;
 pub(super) struct GrpcState {
     pub(super) wire: Option<(Target, ConnectId)>,
     server: usize,
+    cluster: Option<ClusterId>,
     failed_connects: u32,
     connects_at: Instant,
     heard_at: Instant,
@@ -145,7 +147,10 @@ impl ClusterWorld {
             self.fleet.delay(5_500),
         );
         self.log(|| format!("a{app} connects to {target:?}"));
-        let one = &mut self.fleet.apps[app];
+        let (cluster, one) = (self.process(node).cluster, &mut self.fleet.apps[app]);
+        if one.grpc.cluster.replace(cluster) != Some(cluster) {
+            one.consumer.forget();
+        }
         let is_go = one.sdk == Sdk::Go;
         one.grpc = GrpcState {
             wire: Some((target, id)),
@@ -217,6 +222,11 @@ impl ClusterWorld {
                     call.service,
                     Request::Query,
                 );
+            }
+            CallKind::Subscribe if is_ok && one.sdk == Sdk::Go => {
+                one.grpc.is_subscribed[call.service] = true;
+                list.into_iter()
+                    .for_each(|it| self.store_list(call.app, it));
             }
             CallKind::Subscribe | CallKind::Resubscribe => {
                 one.grpc.is_subscribed[call.service] = is_ok;

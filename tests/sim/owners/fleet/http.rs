@@ -77,7 +77,7 @@ impl ClusterWorld {
     fn next_server(&mut self, app: usize, index: usize) -> Option<Target> {
         let (now, nodes) = (self.now.monotonic, self.processes.len());
         let mut thread = self.fleet.apps[app].http.threads[index];
-        let dialed = match thread.awaited.map(|(_, it)| self.reach(it)) {
+        let dialed = match thread.awaited.map(|(_, it)| self.reach_of_all_cores(it)) {
             None if now < thread.due_at => return None,
             None => {
                 if thread.servers_left == 0 {
@@ -100,6 +100,15 @@ impl ClusterWorld {
             self.try_next_server(app, index, waited);
         }
         dialed.ok()
+    }
+
+    /// A request may need any core of its node.
+    fn reach_of_all_cores(&self, target: Target) -> Reach {
+        let mut cores = self.cores_of(target.node);
+        if self.is_alive(target) && cores.any(|it| self.paused_since(target.node, it).is_some()) {
+            return Reach::Silent;
+        }
+        self.reach(target)
     }
 
     /// No node can keep the lease of a client that waits too long for another one.

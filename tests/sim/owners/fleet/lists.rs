@@ -26,6 +26,17 @@ pub(super) struct Consumer {
     pub(super) newest: [Option<InstanceList>; SERVICES],
 }
 
+impl Consumer {
+    /// Forgets the versions that it has seen.
+    pub(super) fn forget(&mut self) {
+        self.newest = Default::default();
+        self.cache
+            .iter_mut()
+            .flatten()
+            .for_each(|it| it.ref_time = 0);
+    }
+}
+
 fn number_after(text: &str, prefix: &str) -> Option<u64> {
     let (_, rest) = text.split_once(prefix)?;
     rest.split(|it: char| !it.is_ascii_digit())

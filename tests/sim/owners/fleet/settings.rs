@@ -6,7 +6,7 @@ use rollcall_core::gateway::stored::{Author, StoredChange, StoredWrite, StoredWr
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId};
 use rollcall_core::meta::config::ConfigKey;
-use rollcall_core::meta::{MetaCommand, overrides, time_scale};
+use rollcall_core::meta::{MetaCommand, MetaState, overrides, time_scale};
 use rollcall_core::protocol::nacos::config::{ConfigName, ConfigPublish};
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_core::protocol::nacos::{Instance, PersistentInstance};
@@ -38,7 +38,15 @@ pub(super) fn config_name() -> ConfigName {
     }
 }
 
-pub(super) fn config_key() -> ConfigKey {
+/// The content of the config entry, and its MD5.
+pub(super) fn config_of(settings: &MetaState) -> (u64, String) {
+    let entry = settings.configs().get(&config_key());
+    entry
+        .map(|it| (it.content().parse().expect("a number"), it.md5().to_owned()))
+        .unwrap_or_default()
+}
+
+fn config_key() -> ConfigKey {
     key_of(&config_name()).expect("a valid name")
 }
 

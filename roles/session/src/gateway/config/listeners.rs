@@ -4,6 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::iter;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -65,13 +66,20 @@ pub(crate) struct ConfigPoll {
     gateway: Rc<Gateway>,
     number: u64,
     woken: oneshot::Receiver<()>,
+    /// The address of a client that may have newer content than this node.
+    unverified: Option<IpAddr>,
 }
 
 impl ConfigPoll {
     /// Returns the entries that have changed, as soon as there is one, or none after `timeout`.
     /// Fails if the node asks its clients to move.
     pub(crate) async fn changes(mut self, timeout: Duration) -> Result<Vec<ConfigName>, Refusal> {
-        rt::timeout(timeout, &mut self.woken).await;
+        if rt::timeout(timeout, &mut self.woken).await.is_some()
+            && let Some(client) = self.unverified
+        {
+            self.gateway.refuse_if_moving()?;
+            self.gateway.control.catch_up(client).await?;
+        }
         let driver = &self.gateway.configs.listeners;
         let (id, now) = (ListenerId::Poll(self.number), Clock::monotonic());
         let due = iter::from_fn(|| driver.table.borrow_mut().next_notification(id, now));
@@ -117,7 +125,7 @@ impl Gateway {
 
     /// Checks a request to listen, and compares it with the entries. To miss no change, pass it on
     /// without a wait.
-    pub(crate) fn compare_configs(
+    fn compare_configs(
         &self,
         caller: &Caller,
         listened: &[ListenedConfig],
@@ -128,6 +136,38 @@ impl Gateway {
             self.refuse(caller.protocol, caller.peer, refusal);
         }
         Ok(request)
+    }
+
+    /// Like [`Self::compare_configs`], but first catches up with the cluster if the client may be ahead.
+    pub(crate) async fn compare_current_configs(
+        &self,
+        id: Option<ConnectId>,
+        caller: &Caller,
+        listened: &[ListenedConfig],
+    ) -> Result<ListenRequest, Refusal> {
+        let request = self.compare_configs(caller, listened)?;
+        let needs_barrier = || {
+            self.configs
+                .listeners
+                .table
+                .borrow()
+                .needs_barrier(id.map(ListenerId::Stream), &request)
+        };
+        if !self.table().homes().is_cluster() || !needs_barrier() {
+            return Ok(request);
+        }
+        // A node that has meanwhile noticed that it is behind reports no change.
+        if let Err(refusal) = self.control.catch_up(caller.peer.ip()).await
+            && needs_barrier()
+        {
+            return Err(refusal);
+        }
+        ListenRequest::new(
+            caller,
+            listened,
+            &self.guard.borrow(),
+            &self.configs.store.borrow(),
+        )
     }
 
     /// The entries that the response to a request reports as changed.
@@ -170,6 +210,7 @@ impl Gateway {
     /// Starts a long poll.
     pub(crate) fn poll_configs(
         self: &Rc<Self>,
+        client: IpAddr,
         request: &ListenRequest,
     ) -> Result<ConfigPoll, Refusal> {
         self.refuse_if_moving()?;
@@ -182,6 +223,7 @@ impl Gateway {
             gateway: Rc::clone(self),
             number,
             woken,
+            unverified: (!request.changed().is_empty()).then_some(client),
         })
     }
 

@@ -106,7 +106,9 @@ impl Nacos {
                     .await;
             }
             ConfigAction::Listen(listened) => {
-                let compared = gateway.compare_configs(caller, &listened)?;
+                let compared = gateway
+                    .compare_current_configs(Some(connection.id), caller, &listened)
+                    .await?;
                 gateway.listen_to_configs(connection, &compared)?;
                 return Ok(response::listened(
                     request_id,

@@ -22,8 +22,8 @@ use super::responses::{text_response, uncached};
 const TIMEOUT_HEADER: &str = "Long-Pulling-Timeout";
 
 impl Nacos {
-    pub(super) fn poll_configs(&self, request: &RoutedRequest<'_>) -> HttpResponse {
-        self.begin_poll(request).unwrap_or_else(|refusal| {
+    pub(super) async fn poll_configs(&self, request: &RoutedRequest<'_>) -> HttpResponse {
+        self.begin_poll(request).await.unwrap_or_else(|refusal| {
             let response = refuse(&self.gateway, request.caller.peer, refusal);
             if header(request, TIMEOUT_HEADER).is_none() {
                 return response;
@@ -35,14 +35,17 @@ impl Nacos {
         })
     }
 
-    fn begin_poll(&self, request: &RoutedRequest<'_>) -> Result<HttpResponse, Refusal> {
+    async fn begin_poll(&self, request: &RoutedRequest<'_>) -> Result<HttpResponse, Refusal> {
         let listened = request
             .form
             .raw("Listening-Configs")
             .and_then(long_poll::decode);
         let listened = listened
             .ok_or_else(|| malformed("parameter Listening-Configs is missing or invalid"))?;
-        let compared = self.gateway.compare_configs(request.caller, &listened)?;
+        let compared = self
+            .gateway
+            .compare_current_configs(None, request.caller, &listened)
+            .await?;
         let changed = self.gateway.changed_configs(&compared);
         let Some(timeout) = header(request, TIMEOUT_HEADER) else {
             return Ok(short_poll_response(
@@ -57,7 +60,9 @@ impl Nacos {
         let wait = long_poll::wait_of(timeout);
         let wait =
             wait.ok_or_else(|| malformed(format!("header {TIMEOUT_HEADER} must be a number")))?;
-        let poll = self.gateway.poll_configs(&compared)?;
+        let poll = self
+            .gateway
+            .poll_configs(request.caller.peer.ip(), &compared)?;
         let (gateway, peer) = (Rc::clone(&self.gateway), request.caller.peer);
         Ok(HttpBody::deferred(response(&[]), async move {
             Some(match poll.changes(wait).await {
