@@ -507,9 +507,15 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             .take_cause(now, HintKind::Removal, id, &register_id);
         let cause = hinted.unwrap_or(cause);
         self.topology.mark_dirty(id, Some(&register_id));
-        let tombstone = state
-            .tombstones
-            .insert(at, id, &register_id, removal.precedence);
+        // The end of a lost connection says nothing about the claims that its client has elsewhere.
+        let is_lost = removal.holder.connect_id.is_gateway()
+            && matches!(cause, Cause::Resync | Cause::GraceExpired);
+        let precedence = if is_lost {
+            Precedence::UNCLAIMED
+        } else {
+            removal.precedence
+        };
+        let tombstone = state.tombstones.insert(at, id, &register_id, precedence);
         let datum = state.datums.get_mut(id)?;
         let (protection, stats) = (&mut state.protection, &mut state.stats);
         let is_held = protection.try_hold(at, id, datum, &register_id, removal, stats);

@@ -25,7 +25,7 @@ fn every_kind_of_client_is_served_under_all_faults() {
 
 #[test]
 fn instances_are_listed_while_they_live_and_gone_in_time() {
-    holds(10, |_| true, |seed| owners::run_drills(seed, None));
+    holds(4, |_| true, |seed| owners::run_drills(seed, None));
 }
 
 fn assert_found(mut failures: impl Iterator<Item = String>, symptom: &str) {

@@ -1,6 +1,6 @@
 //! Simulates clusters of up to seven nodes with up to three cores each: the real state machines of
 //! all roles and of the membership, a model log in place of Raft, and clients that know what they
-//! published. A third of the worlds have a fleet of Nacos and HTTP clients beside those of Bolt.
+//! published. A quarter of the worlds have a fleet of Nacos and HTTP clients beside those of Bolt.
 //!
 //! Peer messages arrive in order, late or not at all, and a link may be slow or fail in one direction.
 //! Clocks are skewed and get reset. Nodes crash, freeze, stop, are declared dead while alive, and

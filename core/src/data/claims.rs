@@ -128,6 +128,8 @@ impl Claims {
             Some(own) if own.is_active() => {
                 tombstone.is_some_and(|tombstone| tombstone.supersedes_version_of(precedence))
             }
+            // Its node has rejoined. No removal has hidden the claim so far, and its client has no reason to repeat it.
+            None if self.continues_active(&publisher) => false,
             _ => tombstone.is_some_and(|tombstone| tombstone.supersedes_late(precedence)),
         };
         // A returning client supersedes an awaited publisher, even if its version restarted at one.
@@ -143,6 +145,18 @@ impl Claims {
         });
         // A claim stays hidden after its tombstone has expired.
         is_forbidden.then(|| tombstone.unwrap_or(precedence))
+    }
+
+    /// Whether an earlier incarnation of a node has this very claim without versions.
+    fn continues_active(&self, claim: &Publisher) -> bool {
+        let mut active = self
+            .0
+            .iter()
+            .filter(|it| it.is_active())
+            .map(|it| &it.publisher);
+        claim.holder.connect_id.is_gateway()
+            && active
+                .any(|it| it.holder.is_same_node(claim.holder) && it.precedence == claim.precedence)
     }
 
     /// Removes or holds a session's claim. Returns the tombstone that hides its successor, if one

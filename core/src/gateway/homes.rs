@@ -150,6 +150,12 @@ impl Homes {
         self.nodes.iter().any(|it| it.is_older)
     }
 
+    /// The incarnation under which this node is a member.
+    pub(crate) fn incarnation(&self) -> Option<Incarnation> {
+        let me = self.nodes.iter().find(|it| it.node == self.me.node);
+        me.map(|it| it.incarnation)
+    }
+
     /// Whether this node belongs to a cluster.
     pub fn is_cluster(&self) -> bool {
         !self.nodes.is_empty()

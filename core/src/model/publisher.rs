@@ -35,7 +35,7 @@ pub struct Precedence {
 }
 
 impl Precedence {
-    /// That of a deregistration whose connection has not registered the instance. It hides no claim.
+    /// That of a removal which hides no claim, such as a deregistration on a connection that has not registered the instance.
     pub const UNCLAIMED: Self = Self {
         version: 1,
         stamp: 0,

@@ -102,7 +102,7 @@ pub(crate) enum OmittedRule {
     ResumedAtSamePoint,
     /// A call that waits for a list is identified without its service.
     CallsKeyedByService,
-    /// A node that hands a lease over removes it as if its provider were gone.
+    /// The withdrawal of a node that has handed a lease over hides the home's claim.
     HandoverSparesOtherClaims,
     /// A change right after a subscription is pushed only once.
     PushesRepeated,
@@ -154,15 +154,13 @@ impl Observer for OmittingObserver {
             data::Event::Linked(_) | data::Event::LinkedFrom(_) => {
                 return self.omitted != Some(OmittedRule::ReplicatedAgain);
             }
-            data::Event::FromSession { message, .. } => {
-                self.omit_from_request(now.wall_ms, message)
-            }
+            data::Event::FromSession { message, .. } => self.omit_from_request(message),
             data::Event::Resync { resync, .. } => self.omit_from_resync(resync),
             data::Event::FromNode {
                 message: peer_message,
                 ..
             } => match &mut peer_message.content {
-                PeerPayload::ToData(message) => self.omit_from_request(now.wall_ms, message),
+                PeerPayload::ToData(message) => self.omit_from_request(message),
                 PeerPayload::Resync(resync) => self.omit_from_resync(resync),
                 _ => self.on_replication(peer_message),
             },
@@ -223,15 +221,14 @@ impl OmittingObserver {
         }
     }
 
-    fn omit_from_request(&self, wall_ms: u64, message: &mut ToData) {
+    fn omit_from_request(&self, message: &mut ToData) {
         let ToData::Remove { removal, .. } = message else {
             return;
         };
         match self.omitted {
             Some(OmittedRule::UnregisteredAtOnce) => removal.may_return = true,
             Some(OmittedRule::HandoverSparesOtherClaims) if removal.precedence.stamp == 0 => {
-                (removal.precedence.stamp, removal.precedence.timestamp) =
-                    (wall_ms << 16, wall_ms.cast_signed());
+                removal.precedence.version += 1;
             }
             _ => {}
         }

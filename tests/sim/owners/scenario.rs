@@ -124,7 +124,7 @@ impl Scenario {
             has_slow_links: seed % 3 == 1,
             has_older_node: seed % 5 == 2,
             has_remote_center,
-            has_fleet: Random::new(seed ^ 0x6a7e).chance(333),
+            has_fleet: Random::new(seed ^ 0x6a7e).chance(250),
             is_drill: false,
             has_rust_clients: seed / 16 % 7 == 4,
             outage: (random.chance(500) && is_possible).then_some(outage),

@@ -71,7 +71,7 @@ pub(super) struct Lease {
     pub(super) is_overdue: bool,
     /// The client waits for the result of its registration, and cannot renew meanwhile.
     pub(super) is_awaited: bool,
-    /// Another node has had a different text. Heartbeats raise the stamps of both, so only the
+    /// Another node may have a different text. Heartbeats raise the stamps of both, so only the
     /// client can tell which is right.
     pub(super) is_disputed: bool,
     pub(super) publication: Publication,

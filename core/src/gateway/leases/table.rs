@@ -71,8 +71,12 @@ impl LeaseTable {
         if homes == self.homes {
             return;
         }
+        let has_rejoined =
+            homes.incarnation().is_some() && homes.incarnation() != self.homes.incarnation();
         self.store.update_all(|key, lease| {
             let placement = homes.place(&key.client.subject);
+            // The client may have changed its instance at another node meanwhile.
+            lease.is_disputed |= has_rejoined && placement.is_home;
             if std::mem::replace(&mut lease.placement, placement) != placement {
                 // A partner that was out of reach may have seen a deregistration.
                 lease.sharing.shared = None;

@@ -49,6 +49,19 @@ impl ClusterWorld {
             self.fleet.checks.unstable_at = self.now.monotonic;
             self.note_fault();
         }
+        let (now, down) = (self.now.monotonic, self.down.iter().flatten().count());
+        for (app, sdk) in SDKS.into_iter().enumerate() {
+            let provider = &self.fleet.apps[app].provider;
+            // Only clocks can order a deregistration that reaches a node late and the next registration.
+            let may_end_late = matches!(sdk, Sdk::Java1 | Sdk::V1(_))
+                && provider.intent == Intent::Deregistered
+                && now.since(self.fleet.checks.disturbed_at) < SETTLE_TIME;
+            // Its home and its copy are lost, and its next renewal comes after the grace period.
+            let may_be_lost = sdk == Sdk::V1(90) && down >= self.processes.len().min(2);
+            if may_end_late || may_be_lost {
+                self.excuse(app);
+            }
+        }
     }
 
     /// Lets an instance be missing until it has registered again.
@@ -303,6 +316,12 @@ impl ClusterWorld {
         }
         let is_removed = self.fleet.checks.is_removed_in_history.get(&app);
         match (provider.intent, SDKS[app]) {
+            // A node that could not reach the home may have taken the update, and then failed. Heartbeats do not repeat it.
+            (Intent::Registered, Sdk::Java1)
+                if !self.scenario.is_drill && self.exited_at > provider.changed_at =>
+            {
+                shown.is_some()
+            }
             (Intent::Registered, _) => {
                 shown == Some(provider.revision) && is_removed != Some(&true)
             }
