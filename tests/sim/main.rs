@@ -283,6 +283,11 @@ fn cluster_holds(seeds: &[u64]) {
 }
 
 #[test]
+fn a_broken_link_does_not_cost_the_only_copy() {
+    cluster_holds(&[714_792]);
+}
+
+#[test]
 fn an_owner_gets_a_resync_before_the_requests_for_lists() {
     cluster_holds(&[1884, 1954, 11346, 13814, 13992, 51444]);
 }

@@ -12,6 +12,7 @@ use super::event::{Action, Notice};
 use super::health::Health;
 use super::proposals::Purpose;
 use super::report::{HealthSummary, UnhealthyNode};
+use super::slots::has_only_copy;
 use super::steady_clock::{SteadyTime, Streak};
 use crate::limits;
 use crate::machine::Instant;
@@ -148,6 +149,7 @@ impl Leader {
             let is_newcomer = self.board.is_newcomer(turn.time, node.id);
             (
                 turn.is_replaceable(node),
+                !has_only_copy(state, node.id),
                 is_unready,
                 is_newcomer,
                 node.id != turn.me.id,

@@ -11,7 +11,7 @@ use rollcall_core::protocol::nacos::{datagram, response, service_info};
 use rollcall_core::support::tables::{Seed, SeededMap};
 use rollcall_io::datagrams::ConnectedUdpSocket;
 use rollcall_io::http::HttpRequest;
-use rollcall_io::net::{Admission, ConnectionPermit, AppPermit};
+use rollcall_io::net::{Admission, AppPermit, ConnectionPermit};
 
 use super::calls::Call;
 use super::{Gateway, GrpcClient};
