@@ -14,6 +14,8 @@ use super::request::Delivery;
 
 /// The maximum number of unanswered registrations. The next one is sent when a response arrives.
 pub(super) const UNANSWERED_MAX: usize = 256;
+/// How long an unanswered request may hold back a later change of its publisher.
+pub(super) const SUPERSEDED_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct ServerConnection {
@@ -23,6 +25,8 @@ pub(super) struct ServerConnection {
     /// Other registrations to send, and when. Each appears at most once.
     due: BTreeSet<(Instant, RegistrationKey)>,
     unanswered: BTreeMap<u32, PendingRegistration>,
+    /// The unanswered requests whose publisher has changed since.
+    superseded: BTreeSet<u32>,
     /// When the next heartbeat is due, and how many are unanswered.
     heartbeat_at: Instant,
     missed_heartbeats: u32,
@@ -60,6 +64,7 @@ impl ServerConnection {
             resend: ResendProgress::NotStarted,
             due: BTreeSet::new(),
             unanswered: BTreeMap::new(),
+            superseded: BTreeSet::new(),
             heartbeat_at,
             missed_heartbeats: 0,
             is_congested: false,
@@ -67,8 +72,7 @@ impl ServerConnection {
     }
 
     pub(super) fn next_timeout(&self) -> Instant {
-        let oldest = self.unanswered.first_key_value();
-        let oldest = oldest.map(|(_, pending)| pending.sent_at + limits::CLIENT_RESPONSE_TIMEOUT);
+        let oldest = self.first_deadline().map(|(at, _)| at);
         let due = match self.resend {
             ResendProgress::Done => self.due.first().map(|(at, _)| *at),
             _ => Some(Instant::default()),
@@ -76,6 +80,22 @@ impl ServerConnection {
         let due = due.filter(|_| self.has_room());
         let first = oldest.into_iter().chain(due).min();
         first.map_or(self.heartbeat_at, |first| first.min(self.heartbeat_at))
+    }
+
+    /// The request that times out first, and when.
+    fn first_deadline(&self) -> Option<(Instant, u32)> {
+        let firsts = [
+            (
+                self.unanswered.keys().next(),
+                limits::CLIENT_RESPONSE_TIMEOUT,
+            ),
+            (self.superseded.first(), SUPERSEDED_TIMEOUT),
+        ];
+        let deadlines = firsts.into_iter().filter_map(|(request, timeout)| {
+            let (&request, pending) = self.unanswered.get_key_value(request?)?;
+            Some((pending.sent_at + timeout, request))
+        });
+        deadlines.min()
     }
 
     /// Records that the server sent something, and postpones the next heartbeat to the given time.
@@ -167,6 +187,7 @@ impl ServerConnection {
             return;
         };
         state.phase = RegistrationPhase::Sent;
+        state.request = request;
         let pending = PendingRegistration {
             registration,
             version: state.version,
@@ -184,29 +205,30 @@ impl ServerConnection {
         is_heartbeat: bool,
     ) -> Option<PendingRegistration> {
         match self.unanswered.entry(request) {
-            Entry::Occupied(entry) if entry.get().is_oneway == is_heartbeat => Some(entry.remove()),
+            Entry::Occupied(entry) if entry.get().is_oneway == is_heartbeat => {
+                self.superseded.remove(&request);
+                Some(entry.remove())
+            }
             _ => None,
         }
     }
 
-    /// Schedules a resend of the oldest request if it has timed out, and returns its id.
+    /// Schedules a resend of a request that has timed out, and returns its id.
     pub(super) fn retry_timed_out(
         &mut self,
         now: Instant,
         registrations: &mut BTreeMap<RegistrationKey, RegistrationState>,
     ) -> Option<u32> {
-        let oldest = self.unanswered.first_entry()?;
-        if now < oldest.get().sent_at + limits::CLIENT_RESPONSE_TIMEOUT {
-            return None;
-        }
-        let (request, PendingRegistration { registration, .. }) = oldest.remove_entry();
+        let (_, request) = self.first_deadline().filter(|(at, _)| *at <= now)?;
+        self.superseded.remove(&request);
+        let registration = self.unanswered.remove(&request)?.registration;
         if let Some(state) = registrations.get_mut(&registration) {
             self.schedule(now, registration, state);
         }
         Some(request)
     }
 
-    /// Schedules a changed registration. It is sent once the previous version is answered.
+    /// Schedules a changed registration. It is sent once the previous version is answered or has timed out.
     pub(super) fn on_change(
         &mut self,
         now: Instant,
@@ -218,6 +240,9 @@ impl ServerConnection {
             RegistrationPhase::Due | RegistrationPhase::Sent
         );
         let is_scheduled = if state.connection == self.number {
+            if state.phase == RegistrationPhase::Sent && !registration.is_subscription() {
+                self.superseded.insert(state.request);
+            }
             is_pending
         } else {
             match &self.resend {

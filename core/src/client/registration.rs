@@ -69,6 +69,8 @@ pub(super) struct RegistrationState {
     pub(super) phase: RegistrationPhase,
     /// The connection that `phase` refers to, or 0 if there is none.
     pub(super) connection: u32,
+    /// The awaited request, in the phase `Sent`.
+    pub(super) request: u32,
     backoff: Backoff,
 }
 
@@ -98,6 +100,7 @@ impl RegistrationState {
             was_sent: false,
             phase: RegistrationPhase::Due,
             connection: 0,
+            request: 0,
             backoff: Backoff::default(),
         }
     }

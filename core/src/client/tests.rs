@@ -250,6 +250,20 @@ fn changes_during_a_pending_request_are_coalesced() {
 }
 
 #[test]
+fn a_missing_response_holds_a_change_back_only_briefly() {
+    let mut one = TestClient::connected();
+    one.register(publisher("a"), Some("1"));
+    let first = one.sent();
+    one.register(publisher("a"), Some("2"));
+
+    let second = one.after(super::connection::SUPERSEDED_TIMEOUT).sent();
+
+    assert_eq!(second[0].version, 2);
+    assert_eq!(one.respond(&first[0], true, false), None);
+    one.accept(&second);
+}
+
+#[test]
 fn a_rejection_is_retried_after_a_delay_and_a_refusal_after_a_change() {
     let mut one = TestClient::connected();
     one.register(publisher("a"), Some("1"));
