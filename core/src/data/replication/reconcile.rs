@@ -56,6 +56,14 @@ impl<'a> Reconciler<'a> {
             if datum.is_some_and(|datum| datum.has_claim(&publisher)) {
                 continue;
             }
+            let listed = datum.and_then(|datum| datum.find(&publisher.register_id));
+            if let Some(restored) = listed.filter(|it| is_restored_successor(it, &publisher))
+                && let Some(reports) = writer.topology.reports_mut(slot)
+            {
+                reports
+                    .displaced
+                    .push((data_info_id.clone(), Arc::new(restored.clone())));
+            }
             let refused = writer.put(now, data_info_id.clone(), Arc::clone(&publisher), false);
             if let Some(Denial::Removed(tombstone)) = refused
                 && !tombstone.supersedes_version_of(publisher.precedence)
@@ -100,10 +108,13 @@ impl<'a> Reconciler<'a> {
     pub(super) fn apply_reports(
         &mut self,
         now: Now,
-        reports: SurvivorReports,
+        mut reports: SurvivorReports,
         inherited: &BTreeMap<DataInfoId, DatumVersion>,
         own_copy: OwnCopy,
     ) {
+        for (data_info_id, restored) in std::mem::take(&mut reports.displaced) {
+            self.adopt_publisher(now, &data_info_id, restored);
+        }
         let conclusions = reports.conclude();
         for (data_info_id, publisher) in &conclusions.admitted {
             self.admit(now, data_info_id, publisher);
@@ -269,6 +280,14 @@ impl<'a> Reconciler<'a> {
         };
         ReplicaWriter::new(self.writer.state).apply(now.monotonic, step);
     }
+}
+
+/// Whether a publisher from the journal is a later version of a claim. A client that has started its
+/// versions again has a later timestamp.
+fn is_restored_successor(listed: &Publisher, claim: &Publisher) -> bool {
+    listed.awaits_client()
+        && listed.precedence.version > claim.precedence.version
+        && listed.precedence.timestamp >= claim.precedence.timestamp
 }
 
 /// Whether the table lists the holder's session in the same incarnation.
