@@ -149,8 +149,8 @@ impl Leader {
             let is_newcomer = self.board.is_newcomer(turn.time, node.id);
             (
                 turn.is_replaceable(node),
-                !has_only_copy(state, node.id),
                 is_unready,
+                !has_only_copy(state, node.id),
                 is_newcomer,
                 node.id != turn.me.id,
             )
