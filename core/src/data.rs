@@ -27,6 +27,7 @@ mod recent_changes;
 mod replication;
 mod report;
 mod retention;
+mod saved;
 mod state;
 mod store;
 mod topology;
@@ -100,14 +101,19 @@ pub struct Data {
     state: ShardState,
     /// `None` on a single node.
     cluster: Option<Box<ShardCluster>>,
+    /// Since when degraded lists build on the replayed ones, until the shard joins its cluster.
+    frozen_at: Option<Instant>,
 }
 
 impl Data {
     /// Creates an empty shard that issues only versions above `floor`.
     pub fn new(seed: Seed, floor: DatumVersion, journal: Journal) -> Self {
         let state = ShardState::new(seed, floor, journal);
-        let cluster = None;
-        Self { state, cluster }
+        Self {
+            state,
+            cluster: None,
+            frozen_at: None,
+        }
     }
 
     /// Sets the size limit of a pushed list, and the node's memory budget for registrations.
@@ -177,6 +183,7 @@ impl Data {
     ) {
         self.state.datums.index_by_slot(table.count());
         self.state.count_names();
+        self.frozen_at = None;
         self.state.retention.enter_cluster(now.monotonic);
         let cluster = Box::new(ShardCluster::new(
             identity,
@@ -204,14 +211,14 @@ impl Data {
     /// Whether this shard owns the service and may serve its list.
     pub fn is_complete(&self, data_info_id: &DataInfoId) -> bool {
         let cluster = self.cluster.as_ref();
-        cluster.is_none_or(|cluster| cluster.is_complete(data_info_id))
+        cluster.map_or(!self.is_frozen(), |it| it.is_complete(data_info_id))
     }
 
     /// Whether this shard owns or replicates all of a service's slot, so that a missing datum means
     /// an empty list.
     pub(crate) fn has_whole_slot(&self, data_info_id: &DataInfoId) -> bool {
         let cluster = self.cluster.as_ref();
-        cluster.is_none_or(|cluster| cluster.has_whole_slot(data_info_id))
+        cluster.map_or(!self.is_frozen(), |it| it.has_whole_slot(data_info_id))
     }
 
     /// The size limit of a pushed list.
@@ -258,6 +265,7 @@ impl Machine for Data {
         let state = &mut self.state;
         match &mut self.cluster {
             Some(cluster) => Replicator::new(state, cluster).on_event(now, event, out),
+            None if self.frozen_at.is_some() && saved::changes_lists(&event) => {}
             None => ShardWriter::new(state, &mut Standalone).on_event(now, event, out),
         }
     }

@@ -211,6 +211,7 @@ impl<O: Observer> Engine<O> {
                 incarnation,
                 cores,
             };
+            let has_saved_table = self.data.is_frozen();
             self.data.join(
                 self.now,
                 identity,
@@ -218,10 +219,28 @@ impl<O: Observer> Engine<O> {
                 &mut self.data_effects,
             );
             self.route_data_effects();
-            self.session
-                .join(self.now, seed, Arc::clone(table), &mut self.session_effects);
+            if has_saved_table {
+                self.session.set_incarnation(incarnation);
+                self.enqueue(session::Event::Table(Arc::clone(table)));
+                self.set_unreachable(&[]);
+            } else {
+                self.session
+                    .join(self.now, seed, Arc::clone(table), &mut self.session_effects);
+            }
         }
         self.settle();
+    }
+
+    /// Gives the session a table from before the restart, which does not list this incarnation. It
+    /// serves all slots in degraded mode, from the replayed lists, until [`Self::install_table`].
+    pub fn install_saved_table(&mut self, table: &Arc<SlotTable>) {
+        let EngineOptions { me, seed, .. } = self.options;
+        self.settle();
+        self.session
+            .join(self.now, seed, Arc::clone(table), &mut self.session_effects);
+        // The previous incarnation is gone too, and may be the only node of the table.
+        self.set_unreachable(&[me.node]);
+        self.data.freeze(self.now.monotonic);
     }
 
     /// Takes a message from a peer about a slot of this core.
@@ -270,6 +289,10 @@ impl<O: Observer> Engine<O> {
     /// Sets the nodes that this isolated node cannot reach. The slots that depend on them are served
     /// in degraded mode. An empty list ends the isolation.
     pub fn set_unreachable(&mut self, nodes: &[NodeId]) {
+        // All slots of a saved table stay degraded.
+        if self.data.is_frozen() {
+            return;
+        }
         self.settle();
         self.session
             .set_unreachable(self.now, nodes, &mut self.session_effects);

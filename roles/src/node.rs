@@ -512,7 +512,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
     // The admin API is available before clients are served.
     let servers = serve_http(&config, access, &control, http, client_handoff)?;
     let can_serve = match &member {
-        Some(member) => member.wait_in_sync(&mut signals).await,
+        Some(member) => member.wait_for_table(&mut signals).await,
         None => true,
     };
     if can_serve {

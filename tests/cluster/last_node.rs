@@ -13,7 +13,9 @@ use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::health::{is_ready, named_servers};
 use rollcall_tests::heartbeats::Heartbeats;
 use rollcall_tests::program::freeze;
-use rollcall_tests::{Cluster, List, RawClient, Registration, Rollcall, Text, eventually, http};
+use rollcall_tests::{
+    Cluster, List, RawClient, Registration, Rollcall, Text, config, eventually, http,
+};
 use serde_json::json;
 
 const DEGRADED: &str = "rollcall_services_degraded";
@@ -100,6 +102,49 @@ fn the_last_of_three_nodes_serves_its_clients_until_the_others_return() {
     assert_versions_grow(&seen);
     subscriber(&nodes[1], &all).lists_until(&all, &living);
     eventually("no service is degraded", || nodes[0].metric(DEGRADED) == 0);
+}
+
+#[test]
+fn the_last_node_serves_its_saved_lists_and_entries_after_a_restart() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.start_all_with_nacos();
+    let all = services();
+    let _remote = publisher(&nodes[1], "saved");
+    config::publish(&nodes[0], "entry", "saved content");
+    eventually("the last node has every publisher", || {
+        nodes[0].metric("rollcall_stored_publishers") == all.len() as u64
+    });
+    for node in &nodes[1..] {
+        freeze(node.pid());
+    }
+    nodes[1..].iter_mut().for_each(Rollcall::kill_now);
+    eventually("the node is isolated", || !is_ready(&nodes[0]));
+
+    nodes[0].kill_now();
+    nodes[0].restart();
+
+    assert!(!is_ready(&nodes[0]));
+    assert_eq!(config::get(&nodes[0], "entry").body, "saved content");
+    let local = publisher(&nodes[0], "local");
+    let _heartbeats = Heartbeats::start(&local);
+    let lease = "/v1/services/leased/10.0.0.7:80?ttl=600";
+    assert_eq!(
+        http::request(nodes[0].addresses.session, "PUT", lease, None).status,
+        200
+    );
+    subscriber(&nodes[0], &all).lists_until(&all, &["saved", "local"]);
+    eventually("the lease is listed", || {
+        shows(&nodes[0], "leased", "10.0.0.7:80")
+    });
+
+    nodes[1..].iter_mut().for_each(Rollcall::restart);
+    let _returned = publisher(&nodes[1], "saved");
+    subscriber(&nodes[1], &all).lists_until(&all, &["saved", "local"]);
+    eventually("the node has healed, and kept its lease", || {
+        is_ready(&nodes[0])
+            && nodes[0].metric(DEGRADED) == 0
+            && shows(&nodes[1], "leased", "10.0.0.7:80")
+    });
 }
 
 #[test]

@@ -134,6 +134,15 @@ impl Retention {
         cursor.is_some_and(|index| datums.next_from(index).is_some() || self.withheld.is_none())
     }
 
+    /// Stops all that would change the replayed lists before [`Self::enter_cluster`].
+    pub(super) fn await_cluster(&mut self) {
+        self.restart_grace = None;
+        self.renew_cursor = None;
+        if let Some(withheld) = &mut self.withheld {
+            withheld.suspend();
+        }
+    }
+
     /// Drops the restart state of a single node. In a cluster, grace periods start and replayed
     /// lists get new versions when their slot is complete. Replicated lists are not uncertain.
     pub(super) fn enter_cluster(&mut self, now: Instant) {

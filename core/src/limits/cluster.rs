@@ -50,6 +50,14 @@ pub const PREVIOUS_REPLICAS_MAX: usize = 4;
 /// How long an owner waits for a previous replica with more data to come back. By then, live
 /// clients have registered again.
 pub const PREVIOUS_REPLICA_TIMEOUT: Duration = Duration::from_secs(10);
+/// A node that restarts and finds no leader for this long serves its saved data. The nodes of an
+/// ordinary restart return within [`PREVIOUS_REPLICA_TIMEOUT`], and then need an election.
+pub const SAVED_DATA_DELAY: Duration = Duration::from_secs(12);
+/// How far the version of a saved list advances with its first change. Each degraded list of the
+/// previous process may have used up a millisecond.
+pub const SAVED_VERSION_STEP_MS: u64 = 10_000;
+/// A node that was down for longer does not serve its saved data. The cluster may have run without it.
+pub const SAVED_DATA_AGE_MAX: Duration = Duration::from_secs(15 * 60);
 /// Membership that has not changed for this long is stable: any node that died with the others has
 /// long been detected.
 pub const MEMBERSHIP_STABLE_AFTER: Duration = Duration::from_secs(60);

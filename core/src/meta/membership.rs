@@ -20,6 +20,7 @@ mod log;
 mod proposals;
 mod report;
 mod rollout;
+mod saved;
 mod slots;
 mod steady_clock;
 mod time_scale;
@@ -52,6 +53,7 @@ use lifecycle::Lifecycle;
 use log::FollowedLog;
 use proposals::{Proposals, Purpose};
 use report::Reporter;
+use saved::SavedData;
 use slots::SlotDriver;
 use steady_clock::{SteadyClock, SteadyTime};
 
@@ -66,6 +68,8 @@ pub struct MembershipOptions {
     pub meta_nodes: usize,
     /// The number of publishers that the node restored from its journals.
     pub restored_publishers: u64,
+    /// The time since the node last served.
+    pub downtime: Duration,
     /// The admin settings that the node had while it ran standalone.
     pub standalone_settings: MetaState,
 }
@@ -86,6 +90,7 @@ pub struct Membership {
     time_scale: time_scale::ScaleHandover,
     import: SettingsImport,
     slots: SlotDriver,
+    saved: SavedData,
     health: Health,
     reporter: Reporter,
     evacuation: Evacuation,
@@ -154,6 +159,7 @@ impl Membership {
             time_scale,
             import,
             slots: SlotDriver::new(options.meta_nodes),
+            saved: SavedData::new(options.downtime),
             health: Health::new(me.weight),
             reporter: Reporter::new(restored),
             evacuation: Evacuation::default(),
@@ -213,6 +219,11 @@ impl Membership {
     /// Whether the cores have a slot table.
     pub fn has_slot_table(&self) -> bool {
         self.slots.is_installed()
+    }
+
+    /// Whether the node serves what it had saved, because it has restarted without a majority.
+    pub fn serves_saved_data(&self) -> bool {
+        self.saved.is_served()
     }
 
     /// Whether a stopping node should wait for its slots to move.
@@ -473,14 +484,21 @@ impl Machine for Membership {
         self.slots.update(turn, &self.lifecycle, &self.reporter);
         self.health
             .set_awaits_replicas(self.slots.awaits_first_replicas());
-        self.health.check(turn, self.slots.is_installed());
+        let has_table = self.slots.is_installed();
+        self.saved.update(turn, self.lifecycle.phase(), has_table);
+        if self.saved.is_served() {
+            self.health.check_alone(turn);
+        } else {
+            self.health.check(turn, has_table);
+        }
         let has_scale = self.time_scale.advance(turn);
         let may_join = self.import.advance(turn)
             && self.reporter.may_join(turn)
             && has_scale
             && !import::is_awaited(turn.state())
             && self.slots.may_join(turn);
-        self.lifecycle.advance(turn, &self.health, may_join);
+        self.lifecycle
+            .advance(turn, &self.health, self.reporter.received_at(), may_join);
         self.evacuation
             .advance(turn, &self.health, &self.reporter, self.lifecycle.phase());
         let report = self.reporter.advance(turn, &self.health);
@@ -499,6 +517,10 @@ impl Machine for Membership {
             self.leader.step_down(turn);
         }
         self.proposals.send(time, self.log.source(), out);
+        // The cores get the leader's settings only when the node joins.
+        if self.saved.is_served() && self.leader().is_none() {
+            self.log.check_currency(time, out);
+        }
     }
 }
 

@@ -4,6 +4,7 @@ mod actions;
 mod change_signal;
 mod client_balance;
 mod config_support;
+mod downtime;
 mod exits;
 mod follower;
 mod local_node;
@@ -229,6 +230,7 @@ impl ClusterSetup {
             settings: self.settings,
             meta_nodes: self.raft_options.charter.listed.len(),
             restored_publishers: self.recovered.publishers,
+            downtime: downtime::since_last_mark(&self.raft_options.directory),
             standalone_settings,
         });
         let options = MemberOptions {

@@ -28,6 +28,11 @@ impl WithheldLists {
         self.deadline = Some(now + limits::WITHHELD_AFTER_POWER_LOSS);
     }
 
+    /// Stops the timeout until the next [`Self::start`].
+    pub(super) fn suspend(&mut self) {
+        self.deadline = None;
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.deadline
     }

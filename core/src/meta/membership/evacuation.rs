@@ -64,7 +64,9 @@ impl Evacuation {
         if std::mem::replace(&mut self.is_cut_off, is_cut_off) != is_cut_off {
             turn.out.push(Action::SetCutOff(is_cut_off));
         }
-        if !turn.me.roles.session || phase != Phase::Active {
+        // A node that serves its saved data is about to join once it has a leader.
+        let is_stuck = phase == Phase::Joining && health.is_isolated() && !turn.has_leader();
+        if !turn.me.roles.session || phase != Phase::Active && !is_stuck {
             return;
         }
         let must_move = match health.problem() {

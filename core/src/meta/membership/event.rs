@@ -121,6 +121,9 @@ pub enum Action {
     BackUpSettings,
     /// Install the current slot table on the cores, and link them to the listed nodes.
     InstallTable(Arc<SlotTable>),
+    /// Give the sessions the last slot table from before the restart, and serve clients in degraded
+    /// mode. The shards and the links wait for [`Action::InstallTable`].
+    InstallSavedTable(Arc<SlotTable>),
     /// Renew this node's lease with the leader.
     RenewLease(NodeId),
     /// Send a health report to the leader, if it speaks link protocol 2.

@@ -206,13 +206,7 @@ impl Health {
     /// Probes the cores when that is due, and updates the verdict.
     pub(super) fn check(&mut self, turn: &mut Turn<'_>, has_table: bool) {
         let time = turn.time;
-        self.without_leader.update(time, !turn.has_leader());
-        if self
-            .without_leader
-            .has_lasted(time, limits::LINK_SUSPECT_AFTER)
-        {
-            self.faults_count_from = time + limits::LINK_RETRY_MAX;
-        }
+        self.note_leader(turn);
         if !has_table {
             self.importing
                 .update(time, import::is_awaited(turn.state()));
@@ -236,6 +230,25 @@ impl Health {
         self.unready
             .update(time, self.problem.is_some() && !self.is_isolated);
         self.log_change(turn);
+    }
+
+    /// Replaces [`Self::check`] while the node serves its saved data. It has no data links.
+    pub(super) fn check_alone(&mut self, turn: &mut Turn<'_>) {
+        self.note_leader(turn);
+        self.is_isolated = true;
+        self.probe_cores(turn);
+        self.problem = self.find_problem(turn);
+        self.log_change(turn);
+    }
+
+    fn note_leader(&mut self, turn: &Turn<'_>) {
+        self.without_leader.update(turn.time, !turn.has_leader());
+        if self
+            .without_leader
+            .has_lasted(turn.time, limits::LINK_SUSPECT_AFTER)
+        {
+            self.faults_count_from = turn.time + limits::LINK_RETRY_MAX;
+        }
     }
 
     fn verify_links(&mut self, turn: &Turn<'_>) {

@@ -41,6 +41,9 @@ pub(super) struct Lifecycle {
     join_at: SteadyTime,
     /// The last wait after a removal because of broken links.
     backoff: Duration,
+    /// How often the node was removed since it was last ready, and when last.
+    removals: u8,
+    removed_at: SteadyTime,
     departures_committed: u8,
     /// When the nodes that poll this one have had time to learn of its departure.
     exit_at: Option<SteadyTime>,
@@ -105,12 +108,18 @@ impl Lifecycle {
         }
     }
 
-    pub(super) fn advance(&mut self, turn: &mut Turn<'_>, health: &Health, may_join: bool) {
+    pub(super) fn advance(
+        &mut self,
+        turn: &mut Turn<'_>,
+        health: &Health,
+        summary_at: SteadyTime,
+        may_join: bool,
+    ) {
         match self.phase {
             Phase::Joining | Phase::Active | Phase::Stopping => {
                 self.back_off_if_removed(turn, health);
                 if !health.should_leave(turn) {
-                    self.stay(turn, may_join);
+                    self.stay(turn, may_join && !self.awaits_summary(turn, summary_at));
                 }
             }
             Phase::Leaving => self.depart(turn),
@@ -123,6 +132,11 @@ impl Lifecycle {
     fn back_off_if_removed(&mut self, turn: &Turn<'_>, health: &Health) {
         let is_member = turn.is_member();
         let was_removed = std::mem::replace(&mut self.was_member, is_member) && !is_member;
+        if was_removed {
+            (self.removals, self.removed_at) = (self.removals.saturating_add(1), turn.time);
+        } else if health.problem().is_none() {
+            self.removals = 0;
+        }
         if was_removed && health.has_link_fault(turn.time) {
             let doubled = self.backoff * 2;
             self.backoff = doubled.clamp(limits::REJOIN_BACKOFF_MIN, limits::REJOIN_BACKOFF_MAX);
@@ -130,6 +144,16 @@ impl Lifecycle {
         } else if health.problem().is_none() {
             self.backoff = Duration::ZERO;
         }
+    }
+
+    /// A node that the leader does not hear can still join through another meta node. It would take
+    /// back the slots that only it has, and lose its lease again, so that no takeover ever ends.
+    /// A summary shows that the leader hears it. An older leader sends none.
+    fn awaits_summary(&self, turn: &Turn<'_>, summary_at: SteadyTime) -> bool {
+        self.removals > 1
+            && summary_at < self.removed_at
+            && turn.time.since(self.removed_at) < limits::REJOIN_BACKOFF_MAX
+            && turn.is_replaceable(turn.me)
     }
 
     fn stay(&mut self, turn: &mut Turn<'_>, may_join: bool) {

@@ -149,6 +149,11 @@ impl Reporter {
         self.stored.values().copied().sum()
     }
 
+    /// When the last summary arrived.
+    pub(super) fn received_at(&self) -> SteadyTime {
+        self.received_at
+    }
+
     pub(super) fn unhealthy_nodes(&self) -> &[UnhealthyNode] {
         &self.summary.unhealthy
     }

@@ -7,6 +7,7 @@ mod import;
 mod last_owner;
 mod partitions;
 mod rollout;
+mod saved;
 
 use super::*;
 use crate::meta::{MetaCommand, Switch};

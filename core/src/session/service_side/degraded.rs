@@ -56,6 +56,8 @@ struct DegradedService {
     is_edited: bool,
     /// The overlay needs a new version even if its content is unchanged.
     needs_renewal: bool,
+    /// The last rebuild was not shown, because the node had just restarted.
+    is_withheld: bool,
     /// When the owner first answered with a version above the overlay's.
     answered_at: Option<Instant>,
 }
@@ -229,6 +231,7 @@ impl DegradedHandler<'_> {
     /// Finds the work that no event announces: the shard's copy has changed, a slot has healed, or
     /// a service is not needed any more.
     fn scan(&mut self) {
+        let may_show = !self.are_lists_withheld();
         let DegradedMode {
             slots, services, ..
         } = &mut *self.mode;
@@ -237,7 +240,8 @@ impl DegradedHandler<'_> {
             let is_watched = self.interests.is_watched(id);
             let copy = self.shard.datum(id).map(|it| it.version());
             let copy = copy.filter(|&it| is_watched && it > DatumVersion::UNKNOWN);
-            if !slots.contains(id) || copy > service.list.base_version() {
+            let is_released = service.is_withheld && may_show;
+            if !slots.contains(id) || is_released || copy > service.list.base_version() {
                 changed.push(id.clone());
                 return true;
             }
@@ -248,6 +252,10 @@ impl DegradedHandler<'_> {
         for id in changed {
             self.mode.schedule(&id);
         }
+    }
+
+    fn are_lists_withheld(&self) -> bool {
+        Some(self.now.monotonic) < self.shard.withheld_until()
     }
 
     /// Applies the local changes to the last known list, shows it, and answers the clients.
@@ -263,7 +271,8 @@ impl DegradedHandler<'_> {
         }
         service.answered_at = None;
         service.merges_until = self.now.monotonic + list::merge_interval(&merged.publishers);
-        if self.interests.is_watched(id) {
+        service.is_withheld = self.are_lists_withheld();
+        if self.interests.is_watched(id) && !service.is_withheld {
             self.show(id, service, merged.publishers, issuer);
         }
     }
@@ -312,7 +321,7 @@ impl DegradedHandler<'_> {
         let version = if is_partial {
             issuer.partial(previous, self.now)
         } else if service.is_edited {
-            issuer.edited(previous, self.now)
+            issuer.edited(previous.max(self.edit_floor(base, issuer)), self.now)
         } else if previous == DatumVersion::UNKNOWN {
             // The service was never published, and its owner would answer the same.
             previous
@@ -321,6 +330,17 @@ impl DegradedHandler<'_> {
         };
         self.interests
             .set_overlay(id, version, publishers, is_partial);
+    }
+
+    /// The version that an edited list must exceed. While versions are ahead of the clock, each
+    /// process of this node counts from the same base, and none may reuse a version of another.
+    fn edit_floor(&self, base: Option<DatumVersion>, issuer: DegradedIssuer) -> DatumVersion {
+        let base = base.unwrap_or(DatumVersion::UNKNOWN);
+        if self.shard.is_frozen() {
+            base.later_by_ms(limits::SAVED_VERSION_STEP_MS)
+        } else {
+            issuer.unedited(base)
+        }
     }
 
     /// Ends the overlay of a healed slot once the owner's list can replace it. Returns whether the

@@ -93,6 +93,8 @@ pub struct Ticket(pub u64);
 pub struct ClusterTopology {
     /// The slot table.
     pub table: Arc<SlotTable>,
+    /// The table is from before the restart, and the node has not joined yet.
+    pub is_saved: bool,
     /// The id, address and incarnation of each other node.
     pub peers: Vec<(NodeId, Box<str>, u64)>,
     /// The nodes that are in an orderly stop, which may include this one.

@@ -65,7 +65,9 @@ impl ClusterMember {
                     settings.back_up_standalone();
                 }
             }
-            Action::InstallTable(table) => self.install_table(table),
+            Action::InstallTable(table) | Action::InstallSavedTable(table) => {
+                self.install_table(table)
+            }
             Action::RenewLease(leader) => self.renew_lease(leader),
             Action::SendReport(leader, report) => self.send_report(leader, &report),
             Action::SendSummary(nodes, summary) => {
@@ -128,6 +130,7 @@ impl ClusterMember {
             incarnation: me.incarnation,
             labels: Arc::new(labels.collect()),
             grace: machine.grace(),
+            is_saved: machine.serves_saved_data(),
             table,
         });
         self.node

@@ -83,6 +83,7 @@ impl ClusterMember {
         rt::spawn(Rc::clone(self).run_timeouts());
         rt::spawn(Rc::clone(self).balance_clients());
         rt::spawn(Rc::clone(self).guard_time_scale());
+        rt::spawn(Rc::clone(self).mark_uptime());
     }
 
     /// Passes an event to the machine. What follows from it is done after the current task yields,
@@ -201,10 +202,15 @@ impl ClusterMember {
         }));
     }
 
-    /// Waits until the node is in sync and its cores have a slot table; no client is served before.
+    /// Whether the cores have a slot table: the cluster's, or else the saved one.
+    pub(super) fn has_table(&self) -> bool {
+        self.machine().has_slot_table() || self.machine().serves_saved_data()
+    }
+
+    /// Waits until the cores have a slot table; no client is served before.
     /// Returns `false` on a signal, or if the cluster was recovered without this node.
-    pub(crate) async fn wait_in_sync(&self, signals: &mut Signals) -> bool {
-        let condition = || self.machine().has_slot_table();
+    pub(crate) async fn wait_for_table(&self, signals: &mut Signals) -> bool {
+        let condition = || self.has_table();
         let mut logged_at = Clock::monotonic();
         while rt::timeout(SIGNAL_POLL_INTERVAL, self.wait_until(condition))
             .await

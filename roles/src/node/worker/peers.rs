@@ -68,6 +68,9 @@ impl Worker {
         *labels = Arc::clone(&topology.labels);
         let engine = &mut self.handler.engine;
         engine.data_mut().set_session_grace(topology.grace);
+        if topology.is_saved {
+            return engine.install_saved_table(&topology.table);
+        }
         engine.install_table(incarnation, &topology.table);
         let Some(links) = &mut self.transport.links else {
             return;

@@ -77,6 +77,7 @@ pub(super) fn options(index: usize) -> MembershipOptions {
         settings: ConfiguredSettings::default(),
         meta_nodes: 3,
         restored_publishers: 0,
+        downtime: Duration::ZERO,
         standalone_settings: MetaState::default(),
     }
 }
