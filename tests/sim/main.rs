@@ -277,7 +277,7 @@ fn a_disk_that_was_slow_at_the_crash_may_lack_pushed_versions() {
 
 fn cluster_holds(seeds: &[u64]) {
     for &seed in seeds {
-        let ran = owners::run(seed, None);
+        let ran = owners::run_without_second_fault(seed).and_then(|()| owners::run(seed, None));
         ran.unwrap_or_else(|what| panic!("{what}"));
     }
 }
@@ -285,6 +285,31 @@ fn cluster_holds(seeds: &[u64]) {
 #[test]
 fn a_broken_link_does_not_cost_the_only_copy() {
     cluster_holds(&[714_792]);
+}
+
+#[test]
+fn a_lost_refusal_does_not_hold_back_the_changes_of_a_rust_client() {
+    cluster_holds(&[713_956]);
+}
+
+#[test]
+fn a_stalled_node_is_removed_although_it_has_the_only_copy() {
+    cluster_holds(&[7373]);
+}
+
+#[test]
+fn a_node_that_the_leader_does_not_hear_stops_rejoining() {
+    cluster_holds(&[7746]);
+}
+
+#[test]
+fn an_earlier_connection_does_not_replace_a_restored_publisher() {
+    cluster_holds(&[10298]);
+}
+
+#[test]
+fn a_restarted_node_reuses_no_degraded_version() {
+    cluster_holds(&[25328]);
 }
 
 #[test]
@@ -428,6 +453,21 @@ fn a_power_loss_shortens_lists_if_unsynced_journals_are_discarded() {
 fn clusters_hold_with(count: usize, has_it: impl Fn(Scenario) -> bool) {
     let seeds = (0..).filter(|&seed| has_it(Scenario::of(seed)));
     cluster_holds(&seeds.take(count).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_second_fault_during_an_outage_is_survived() {
+    clusters_hold_with(12, |it| it.outage.and(it.second_fault).is_some());
+}
+
+#[test]
+fn the_last_node_serves_after_a_restart() {
+    clusters_hold_with(8, |it| {
+        let restarts = it
+            .second_fault
+            .is_some_and(owners::SecondFault::hits_victim);
+        restarts && it.nodes == 3 && it.outage == Some(OutageKind::LostMajority)
+    });
 }
 
 #[test]

@@ -63,6 +63,14 @@ impl ModelLog {
         ModelConsensus(node, Rc::clone(&self.0))
     }
 
+    /// Like `start`, but the process needs no leader to receive what its predecessor had.
+    pub(crate) fn restart(&self, node: NodeId) -> ModelConsensus {
+        let saved = self.0.borrow_mut().node(node).delivered;
+        let consensus = self.start(node);
+        self.0.borrow_mut().node(node).available = saved;
+        consensus
+    }
+
     /// Starts a follower that has the log up to `after`, and learns of the rest only through
     /// [`ModelConsensus::relay`].
     pub(crate) fn start_follower(&self, name: NodeId, after: LogIndex) -> ModelConsensus {

@@ -31,6 +31,7 @@ mod resends;
 mod restarts;
 mod rust_client;
 mod scenario;
+mod second_faults;
 mod serving;
 mod slow_links;
 mod sockets;
@@ -48,6 +49,7 @@ pub(crate) use omissions::OmittedRule;
 pub(crate) use power_losses::{is_fit_for_power_losses, run_power_losses};
 pub(crate) use restarts::{is_fit_for_restarts, run_overloaded_restart, run_restarts};
 pub(crate) use scenario::{OutageKind, Scenario};
+pub(crate) use second_faults::SecondFault;
 
 const TICK: Duration = Duration::from_millis(10);
 /// The ticks with short faults. A world with an outage has half as many.
@@ -71,7 +73,20 @@ pub(crate) fn run_with(
     omitted: Option<OmittedRule>,
     tables: Seed,
 ) -> Result<u64, String> {
-    let mut world = ClusterWorld::new(seed, omitted, tables);
+    run_world(ClusterWorld::new(seed, omitted, tables))
+}
+
+/// Runs a world that has a second fault without it. A regression seed may need that run.
+pub(crate) fn run_without_second_fault(seed: u64) -> Result<(), String> {
+    let mut scenario = Scenario::of(seed);
+    if scenario.outage.and(scenario.second_fault.take()).is_some() {
+        run_world(ClusterWorld::of(scenario, seed, None, Seed(seed)))?;
+    }
+    Ok(())
+}
+
+fn run_world(mut world: ClusterWorld) -> Result<u64, String> {
+    let seed = world.seed;
     world.log(|| format!("seed={seed} {:?}", world.scenario));
     let mut ticks = world.scenario.outage.map_or(BUSY_TICKS, |_| BUSY_TICKS / 2);
     while ticks > 0 {

@@ -73,12 +73,13 @@ impl ClusterWorld {
             ..ConfiguredSettings::default()
         };
         SimControl {
-            raft: me.roles.meta.then(|| self.meta.log.start(me.id)),
+            raft: me.roles.meta.then(|| self.start_raft(me.id)),
             membership: Membership::new(MembershipOptions {
                 me,
                 settings,
                 meta_nodes: self.scenario.meta_nodes,
                 restored_publishers,
+                downtime: Duration::ZERO,
                 standalone_settings: MetaState::default(),
             }),
             follower: None,
@@ -222,6 +223,7 @@ impl ClusterWorld {
                 (0..self.processes.len()).for_each(|other| self.cut(node, other))
             }
             Action::InstallTable(table) => self.install_table(node, &table),
+            Action::InstallSavedTable(table) => self.install_saved_table(node, &table),
             Action::RenewLease(leader) => {
                 let incarnation = self.process(node).me().incarnation;
                 self.send_to_member(
@@ -262,7 +264,7 @@ impl ClusterWorld {
         }
     }
 
-    fn broadcast(&mut self, node: usize, input: impl Fn() -> CoreInput) {
+    pub(super) fn broadcast(&mut self, node: usize, input: impl Fn() -> CoreInput) {
         for core in self.cores_of(node) {
             self.post(node, core, input());
         }
@@ -286,7 +288,8 @@ impl ClusterWorld {
         let process = self.process_mut(node);
         let ongoing = process.degraded.take().filter(|it| it.end == NEVER);
         let since = ongoing.map_or(now, |it| it.start);
-        process.degraded = Some(since..if peers.is_empty() { now } else { NEVER });
+        let is_over = peers.is_empty() && !process.control.membership.serves_saved_data();
+        process.degraded = Some(since..if is_over { now } else { NEVER });
         self.broadcast(node, || CoreInput::Unreachable(peers.to_vec()));
     }
 

@@ -181,12 +181,20 @@ impl ClusterWorld {
 
     /// Crashes a process, or now and then its host.
     pub(super) fn crash(&mut self, node: usize) -> &mut DownNode {
+        let loses_power = self
+            .scenario
+            .has_disk_faults
+            .then(|| self.random.chance(400));
+        self.crash_with(node, loses_power)
+    }
+
+    /// Crashes a process. Its writes complete only if `loses_power` is `None`.
+    pub(super) fn crash_with(&mut self, node: usize, loses_power: Option<bool>) -> &mut DownNode {
         self.log(|| format!("n{} ends", node + 1));
         self.crashes += 1;
         self.has_lost_degraded_versions |= self.process(node).degraded.is_some();
         self.witnessed_removal = None;
-        let journals = if self.scenario.has_disk_faults {
-            let loses_power = self.random.chance(400);
+        let journals = if let Some(loses_power) = loses_power {
             self.kill_with_torn_writes(node, loses_power)
         } else {
             self.kill(node)
@@ -311,7 +319,7 @@ impl ClusterWorld {
             && self.meta.is_settled()
     }
 
-    fn freeze(&mut self, node: usize, up_to_ms: u64) {
+    pub(super) fn freeze(&mut self, node: usize, up_to_ms: u64) {
         let until = self.later(up_to_ms);
         self.log(|| format!("n{} is frozen until {} ms", node + 1, until.0 / 1_000_000));
         self.mark_unstable(until);

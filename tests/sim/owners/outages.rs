@@ -1,5 +1,5 @@
 //! The lasting fault of a world. Before it begins, the cluster settles and some clients gather on
-//! the node that it hits. No other node fails while it lasts.
+//! the node that it hits. Nothing else fails while it lasts, except for the scenario's second fault.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use super::nodes::{CLIENTS, ClusterWorld};
 use super::omissions::OmittedRule;
 use super::processes::CORES;
 use super::scenario::OutageKind;
+use super::second_faults::SecondFaultState;
 
 /// An outage is left out if the cluster does not settle within this time.
 const SETTLING_MAX: Duration = Duration::from_secs(15);
@@ -35,9 +36,10 @@ pub(super) struct Outage {
     /// When the stage ends at the earliest.
     until: Instant,
     /// The node that it hits, or that survives it.
-    victim: usize,
+    pub(super) victim: usize,
     /// Since when that node has reached no other.
-    alone_since: Option<Instant>,
+    pub(super) alone_since: Option<Instant>,
+    pub(super) second: SecondFaultState,
 }
 
 impl Outage {
@@ -48,6 +50,7 @@ impl Outage {
             until: at,
             victim: 0,
             alone_since: None,
+            second: SecondFaultState::default(),
         }
     }
 
@@ -75,6 +78,7 @@ impl Outage {
 
 impl ClusterWorld {
     pub(super) fn advance_outage(&mut self) {
+        self.advance_second_fault();
         let now = self.now.monotonic;
         let Some(kind) = self.outage.kind.filter(|_| self.outage.until <= now) else {
             return;
@@ -158,6 +162,7 @@ impl ClusterWorld {
     fn begin_outage(&mut self, kind: OutageKind) -> Duration {
         let (now, victim) = (self.now.monotonic, self.outage.victim);
         let duration = Duration::from_millis(6_000 + self.random.below(28_000));
+        let duration = self.plan_second_fault(kind, duration);
         let (until, nodes) = (now + duration, self.processes.len());
         let others = (0..nodes).filter(|&node| node != victim);
         self.release_clients((kind == OutageKind::CutOffWithClients).then_some(victim));
@@ -215,6 +220,13 @@ impl ClusterWorld {
         self.mark_faulty(self.outage.victim, until);
         if self.processes.len() == 2 {
             self.mark_faulty(1 - self.outage.victim, until);
+        }
+    }
+
+    /// The same holds once a second fault has left two of three nodes.
+    pub(super) fn mark_remaining_pair(&mut self) {
+        if self.processes.len() == 3 && self.network.undialable.is_some() {
+            (0..3).for_each(|node| self.mark_faulty(node, self.outage.until));
         }
     }
 

@@ -68,9 +68,14 @@ impl SimProcess {
         self.installed.is_some().then_some(identity)
     }
 
+    /// Whether the cores have the cluster's slot table, or else the saved one.
+    pub(super) fn has_table(&self) -> bool {
+        self.installed.is_some() || self.control.membership.serves_saved_data()
+    }
+
     /// A node serves clients from its first slot table until it drains.
     pub(super) fn accepts_clients(&self) -> bool {
-        self.installed.is_some() && self.me().roles.session && !self.control.is_draining()
+        self.has_table() && self.me().roles.session && !self.control.is_draining()
     }
 
     /// The stamp of a new connection. Stamps increase even if the clock goes back.
@@ -212,6 +217,9 @@ impl ClusterWorld {
             return;
         }
         self.run_control(node);
+        if self.are_cores_held(node) {
+            return;
+        }
         self.dial(node);
         self.receive_from_nodes(node);
         for core in self.cores_of(node) {

@@ -5,6 +5,7 @@ use rollcall_core::cluster::link::Roles;
 use rollcall_core::cluster::slots::SlotCount;
 
 use super::NODES_MAX;
+use super::second_faults::SecondFault;
 use crate::random::Random;
 
 /// A fault that lasts longer than the timeouts of the membership. A world has at most one.
@@ -81,6 +82,8 @@ pub(crate) struct Scenario {
     /// Whether half of the clients use the Rust client.
     pub(crate) has_rust_clients: bool,
     pub(crate) outage: Option<OutageKind>,
+    /// What else fails during the outage, if the world has one.
+    pub(crate) second_fault: Option<SecondFault>,
     /// The nodes are spread over this many zones.
     pub(crate) zones: usize,
     /// Whether the nodes have a small memory budget, which is full now and then.
@@ -122,6 +125,7 @@ impl Scenario {
             has_remote_center,
             has_rust_clients: seed / 16 % 7 == 4,
             outage: (random.chance(500) && is_possible).then_some(outage),
+            second_fault: SecondFault::of(seed, outage),
         }
     }
 
@@ -143,6 +147,7 @@ impl Scenario {
             has_remote_center: false,
             has_rust_clients: false,
             outage: None,
+            second_fault: None,
             zones: 1,
             has_small_budget: false,
         }

@@ -96,7 +96,10 @@ impl ClusterWorld {
                 self.report(what);
             }
         }
-        if let Err(what) = self.check_local_lists() {
+        if let Err(what) = self
+            .check_local_lists()
+            .and(self.check_restarted_survivor())
+        {
             self.report(what);
         }
         for client in &self.clients {
@@ -181,6 +184,9 @@ impl ClusterWorld {
             else {
                 continue;
             };
+            if self.withholds_saved_lists(node) {
+                continue;
+            }
             let clients = self.clients.iter();
             let clients = clients.filter(|it| it.connection.is_some_and(|wire| wire.node == node));
             let is_due = |one: &&ClusterPublisher| {
@@ -204,7 +210,7 @@ impl ClusterWorld {
     }
 
     /// The subscribers that have been connected since this time, with their nodes.
-    fn subscribers_since(
+    pub(super) fn subscribers_since(
         &self,
         since: Instant,
     ) -> impl Iterator<Item = (&ClusterSubscriber, usize)> {

@@ -34,6 +34,7 @@ pub(super) enum CoreInput {
         incarnation: Incarnation,
         grace: Duration,
     },
+    SavedTable(Arc<SlotTable>),
     Unreachable(Vec<NodeId>),
     /// Close the client connections over this time.
     MoveClients(Duration),
@@ -216,6 +217,7 @@ impl ClusterWorld {
                 engine.data_mut().set_session_grace(grace);
                 self.install_on_core(node, core, &table, incarnation);
             }
+            CoreInput::SavedTable(table) => engine.install_saved_table(&table),
             CoreInput::Unreachable(nodes) => engine.set_unreachable(&nodes),
             CoreInput::MoveClients(window) => self.move_clients(node, core, window),
         }

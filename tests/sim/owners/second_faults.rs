@@ -1,0 +1,169 @@
+//! A second fault during an outage: the node that the outage has hit or spared restarts, or another
+//! node fails. A last node that restarts must serve what it had saved.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rollcall_core::cluster::slots::SlotTable;
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::NodeId;
+
+use super::NODES_MAX;
+use super::nodes::{ClusterWorld, SERVICES};
+use super::scenario::OutageKind;
+use super::workers::CoreInput;
+use crate::model_log::ModelConsensus;
+use crate::random::Random;
+
+/// Covers the periodic work that ends a wait, and the pushes after it.
+const SLACK: Duration = Duration::from_secs(2);
+/// An outage that leaves a restarted node without a leader lasts up to this much longer.
+const EXTENSION_MS_MAX: u64 = 40_000;
+
+/// What else fails during an outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SecondFault {
+    /// The victim or survivor is killed, and starts again.
+    Restart,
+    /// The same, but its host loses power.
+    PowerLoss,
+    /// Another node is killed, and starts again.
+    OtherKilled,
+    /// Another node freezes for a few seconds.
+    OtherFrozen,
+}
+
+impl SecondFault {
+    pub(super) fn of(seed: u64, outage: OutageKind) -> Option<Self> {
+        let mut random = Random::new(seed.rotate_left(24) ^ 0x2fa1);
+        let all = [
+            Self::Restart,
+            Self::PowerLoss,
+            Self::OtherKilled,
+            Self::OtherFrozen,
+        ];
+        let fault = all[random.index(all.len())];
+        (random.chance(250) && outage != OutageKind::WipedMeta).then_some(fault)
+    }
+
+    pub(crate) fn hits_victim(self) -> bool {
+        matches!(self, Self::Restart | Self::PowerLoss)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct SecondFaultState {
+    due_at: Option<Instant>,
+    pub(super) has_struck: bool,
+    /// From when the last node must accept clients again.
+    serves_at: Option<Instant>,
+    /// Until when each node may withhold its saved lists.
+    withheld_until: [Instant; NODES_MAX],
+}
+
+impl ClusterWorld {
+    /// Schedules the fault for an outage that begins. Returns how long that outage lasts.
+    pub(super) fn plan_second_fault(&mut self, kind: OutageKind, duration: Duration) -> Duration {
+        let Some(fault) = self.scenario.second_fault else {
+            return duration;
+        };
+        self.outage.second.due_at = Some(self.later(duration.as_millis() as u64));
+        let is_leaderless = matches!(
+            kind,
+            OutageKind::LostMajority | OutageKind::CutOff | OutageKind::CutOffWithClients
+        );
+        if is_leaderless && fault.hits_victim() {
+            return duration + Duration::from_millis(self.random.below(EXTENSION_MS_MAX));
+        }
+        duration
+    }
+
+    pub(super) fn advance_second_fault(&mut self) {
+        let (now, victim) = (self.now.monotonic, self.outage.victim);
+        let due = self.outage.second.due_at.take_if(|at| *at <= now);
+        let Some(fault) = due.and(self.scenario.second_fault) else {
+            return;
+        };
+        let is_target =
+            |&node: &usize| self.is_running(node) && (node == victim) == fault.hits_victim();
+        let targets: Vec<_> = (0..self.processes.len()).filter(is_target).collect();
+        if targets.is_empty() {
+            return;
+        }
+        let node = targets[self.random.index(targets.len())];
+        self.log(|| format!("second fault: {fault:?} at n{}", node + 1));
+        self.outage.second.has_struck = true;
+        if node != victim {
+            self.mark_remaining_pair();
+        }
+        let restarts_at = match fault {
+            SecondFault::OtherFrozen => return self.freeze(node, 6_000),
+            SecondFault::PowerLoss => self.crash_with(node, Some(true)).restarts_at,
+            SecondFault::Restart | SecondFault::OtherKilled => self.crash(node).restarts_at,
+        };
+        self.forget_unwritten();
+        if self.outage.alone_since(victim).is_some() {
+            // The last messages of a process do not cross the partition.
+            self.links
+                .reordered
+                .retain(|(to, _)| (*to == victim) == (node == victim));
+        }
+        if self.outage.alone_since(node).is_some() {
+            let roles = self.scenario.roles_of(node);
+            let is_last = self.outage.is_at(node, OutageKind::LostMajority);
+            self.outage.second.serves_at = (is_last && roles.meta && roles.data)
+                .then_some(restarts_at + limits::SAVED_DATA_DELAY + SLACK);
+        }
+    }
+
+    /// Starts a Raft member. After the second fault, it replays its own log.
+    pub(super) fn start_raft(&self, id: NodeId) -> ModelConsensus {
+        if self.outage.second.has_struck {
+            self.meta.log.restart(id)
+        } else {
+            self.meta.log.start(id)
+        }
+    }
+
+    /// Production cores do not run before their first table. That matters only if the wait is long.
+    pub(super) fn are_cores_held(&self, node: usize) -> bool {
+        self.outage.second.has_struck && !self.process(node).has_table()
+    }
+
+    pub(super) fn install_saved_table(&mut self, node: usize, table: &Arc<SlotTable>) {
+        self.outage.second.withheld_until[node] =
+            self.now.monotonic + limits::WITHHELD_AFTER_POWER_LOSS + SLACK;
+        self.broadcast(node, || CoreInput::SavedTable(Arc::clone(table)));
+    }
+
+    pub(super) fn withholds_saved_lists(&self, node: usize) -> bool {
+        self.now.monotonic < self.outage.second.withheld_until[node]
+    }
+
+    /// The last node accepts clients after its restart, and pushes every list that it has saved.
+    pub(super) fn check_restarted_survivor(&self) -> Result<(), String> {
+        let (now, node) = (self.now.monotonic, self.outage.victim);
+        if !self.outage.is_active() || self.outage.second.serves_at.is_none_or(|at| now < at) {
+            return Ok(());
+        }
+        if !self.process(node).accepts_clients() {
+            return Err(format!("n{} has restarted, and serves nobody", node + 1));
+        }
+        if self.withholds_saved_lists(node) {
+            return Ok(());
+        }
+        for service in
+            (0..SERVICES).filter(|&it| self.datums(it).any(|datum| !datum.publishers().is_empty()))
+        {
+            let mut subscribers = self.subscribers_since(now - SLACK);
+            if subscribers.any(|(it, _)| !it.pushed.contains_key(&service)) {
+                return Err(format!(
+                    "n{} does not push its saved service {service}",
+                    node + 1
+                ));
+            }
+        }
+        Ok(())
+    }
+}
