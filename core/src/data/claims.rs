@@ -99,6 +99,9 @@ impl Claims {
         publisher: Arc<Publisher>,
         tombstone: Option<Precedence>,
     ) -> Option<Precedence> {
+        let is_repeat = self
+            .publishers()
+            .any(|it| (it.holder, it.precedence) == (publisher.holder, publisher.precedence));
         let precedence = publisher.precedence;
         let own = self.take(publisher.holder);
         let is_forbidden = match &own {
@@ -118,7 +121,11 @@ impl Claims {
         // It also supersedes the claims of earlier incarnations of its node.
         self.0.retain(|claim| {
             let holder = claim.publisher.holder;
-            !claim.awaits_client() && !holder.is_same_node(publisher.holder)
+            if claim.awaits_client() {
+                // A session that repeats its claim does not show that the client has returned.
+                return is_repeat && claim.publisher.precedence > precedence;
+            }
+            !holder.is_same_node(publisher.holder)
         });
         self.0.push(Claim {
             publisher,

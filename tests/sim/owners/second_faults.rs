@@ -10,6 +10,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
 
 use super::NODES_MAX;
+use super::fleet::GatewayInput;
 use super::nodes::{ClusterWorld, SERVICES};
 use super::scenario::OutageKind;
 use super::workers::CoreInput;
@@ -134,6 +135,11 @@ impl ClusterWorld {
     pub(super) fn install_saved_table(&mut self, node: usize, table: &Arc<SlotTable>) {
         self.outage.second.withheld_until[node] =
             self.now.monotonic + limits::WITHHELD_AFTER_POWER_LOSS + SLACK;
+        // This stands for the settings file, which production cores read when they start.
+        self.tell_gateways(node, |world| {
+            let state = world.process(node).control.membership.state();
+            GatewayInput::Replace(Box::new(state.settings().clone()))
+        });
         self.broadcast(node, || CoreInput::SavedTable(Arc::clone(table)));
     }
 

@@ -369,7 +369,7 @@ impl ClusterWorld {
     ) {
         match input {
             _ if !self.scenario.has_fleet => {}
-            CoreInput::Table { table, .. } => {
+            CoreInput::Table { table, .. } | CoreInput::SavedTable(table) => {
                 let settings = self.process(node).control.membership.state().settings();
                 let stopping = Vec::from_iter(drained::stopping_nodes(settings, table));
                 let sessions = table.sessions().iter().map(|it| HomeCandidate {
