@@ -309,7 +309,7 @@ fn an_earlier_connection_does_not_replace_a_restored_publisher() {
 
 #[test]
 fn a_restarted_node_reuses_no_degraded_version() {
-    cluster_holds(&[25328]);
+    cluster_holds(&[25328, 51381]);
 }
 
 #[test]

@@ -98,6 +98,9 @@ impl ClusterWorld {
         if node != victim {
             self.mark_remaining_pair();
         }
+        if fault != SecondFault::OtherFrozen {
+            self.strand_clients_if_removed(node);
+        }
         let restarts_at = match fault {
             SecondFault::OtherFrozen => return self.freeze(node, 6_000),
             SecondFault::PowerLoss => self.crash_with(node, Some(true)).restarts_at,
@@ -115,6 +118,19 @@ impl ClusterWorld {
             let is_last = self.outage.is_at(node, OutageKind::LostMajority);
             self.outage.second.serves_at = (is_last && roles.meta && roles.data)
                 .then_some(restarts_at + limits::SAVED_DATA_DELAY + SLACK);
+        }
+    }
+
+    /// The grace period of a removed node's clients is running. If that node dies before it has sent
+    /// them away, the rest may be too short for them to find another.
+    fn strand_clients_if_removed(&mut self, node: usize) {
+        if self.meta.incarnation(self.node_ids[node]).is_some() {
+            return;
+        }
+        for client in &mut self.clients {
+            if let Some(wire) = client.connection.filter(|wire| wire.node == node) {
+                client.stranded_through = wire.number;
+            }
         }
     }
 

@@ -213,7 +213,11 @@ impl DegradedHandler<'_> {
             && let Some((_, id)) = self.mode.due.pop_first()
             && let Some(mut service) = self.mode.services.remove(&id)
         {
-            let is_needed = match self.mode.slots.issuer(&id, self.identity) {
+            let is_needed = match self
+                .mode
+                .slots
+                .issuer(&id, self.identity, self.shard.is_frozen())
+            {
                 Some(issuer) => {
                     self.rebuild(&id, &mut service, issuer);
                     true

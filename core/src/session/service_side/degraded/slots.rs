@@ -38,10 +38,13 @@ impl DegradedSlots {
         &self,
         id: &DataInfoId,
         identity: &SessionIdentity,
+        is_saved: bool,
     ) -> Option<DegradedIssuer> {
         let table = self.table.as_ref().filter(|_| self.contains(id))?;
         let epoch = table.row(table.slot_of(id)).epoch;
-        Some(DegradedIssuer::new(identity.me.node, epoch.0))
+        // The previous process may have issued versions from the same table.
+        let ownership = epoch.0.wrapping_sub(u64::from(is_saved));
+        Some(DegradedIssuer::new(identity.me.node, ownership))
     }
 
     /// Decides the slots again, after the table or the unreachable nodes have changed.
