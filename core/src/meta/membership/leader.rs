@@ -12,6 +12,7 @@ use super::event::{Action, Notice};
 use super::health::Health;
 use super::proposals::Purpose;
 use super::report::{HealthSummary, UnhealthyNode};
+use super::slots::has_only_copy;
 use super::steady_clock::{SteadyTime, Streak};
 use crate::limits;
 use crate::machine::Instant;
@@ -149,6 +150,7 @@ impl Leader {
             (
                 turn.is_replaceable(node),
                 is_unready,
+                !has_only_copy(state, node.id),
                 is_newcomer,
                 node.id != turn.me.id,
             )
