@@ -6,6 +6,7 @@ mod heartbeats;
 mod operators;
 mod persistent;
 mod probes;
+mod queries;
 mod raw_grpc;
 mod ref_time;
 mod requests;

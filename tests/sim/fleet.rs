@@ -10,8 +10,13 @@ fn holds(count: u64, has_it: fn(Scenario) -> bool, run: fn(u64) -> Result<(), St
     let failures: Vec<_> = seeds
         .take(count)
         .filter_map(|seed| run(seed).err())
+        .inspect(|it| println!("{it}"))
         .collect();
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert_eq!(
+        failures.len(),
+        0,
+        "each failure is printed above with its seed"
+    );
 }
 
 #[test]

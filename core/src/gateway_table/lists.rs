@@ -21,7 +21,7 @@ use crate::support::tables::{Seed, SeededMap};
 
 use super::connection::SubscriptionId;
 use super::requests::Outcome;
-use super::{GatewayHost, GatewayTable, Reply};
+use super::{ClientKind, GatewayHost, GatewayTable, Reply};
 
 /// Which lists of its subscription a call wants pushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,6 +135,13 @@ impl<H: GatewayHost> GatewayTable<H> {
         kind: ListCallKind,
         call: H::Call,
     ) {
+        // The call of an HTTP client that has disconnected is bounded by nothing else.
+        if self.connections.get(id).is_some_and(|it| {
+            it.kind == ClientKind::Poller && it.calls.len() >= limits::POLLS_PER_ADDRESS_MAX
+        }) {
+            let message = "too many lookups of this address are waiting; retry";
+            return self.respond(call, Err(Refusal::new(RefusalKind::Busy, message)));
+        }
         let number = self.next_number();
         self.send_barrier(id, number, grant.service().clone());
         if let Err(reason) = self.add_subscription(id, number, grant, &name, format.clone()) {

@@ -116,6 +116,9 @@ pub const NACOS_LIST_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// How long a lookup waits for a list that includes what its node has acknowledged. It then gets the last known list.
 pub const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The most Nacos HTTP lookups of one client address that wait on a core.
+pub const POLLS_PER_ADDRESS_MAX: usize = 10_000;
+
 /// How often a waiting lookup asks for its list again.
 pub const LIST_CALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum size of an HTTP request body: an operator's value or a list of addresses.

@@ -42,3 +42,6 @@ pub const LEASE_END_RESENDS_MAX: u32 = 30;
 /// Maximum number of polls per core that await the core which pushes to their address by UDP. A
 /// further poll is refused.
 pub const NACOS_POLLS_FORWARDED_MAX: usize = 64 << 10;
+
+/// How many heartbeats ask a client to register again when nodes may disagree about its instance.
+pub const LEASE_DISPUTE_ASKS_MAX: u8 = 3;

@@ -142,16 +142,7 @@ impl ServiceHandler<'_> {
                 data_info_id,
                 register_id,
                 precedence,
-            } => {
-                let actions = &mut side.registration_actions;
-                side.registrations.end_graces(
-                    &data_info_id,
-                    &register_id,
-                    Some(precedence),
-                    actions,
-                );
-                return self.perform_registration_actions();
-            }
+            } => return self.on_deregistered(&data_info_id, &register_id, precedence),
             ToSession::Notice {
                 data_info_id,
                 from,

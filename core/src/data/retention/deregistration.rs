@@ -72,5 +72,21 @@ impl Deregistration {
                 );
             }
         }
+        // Only the owner knows that the instance is gone everywhere, so that its overrides can end.
+        let datum = writer.state.datums.get(&self.service);
+        if is_unclaimed && datum.is_none_or(|it| it.claims_to(&self.id).next().is_none()) {
+            let message = ToSession::Deregistered {
+                data_info_id: self.service,
+                register_id: self.id,
+                precedence: self.precedence,
+            };
+            writer.topology.route(
+                Effect::ToSession {
+                    session: sender,
+                    message,
+                },
+                out,
+            );
+        }
     }
 }

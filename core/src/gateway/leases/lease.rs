@@ -7,6 +7,7 @@ use crate::gateway::homes::{HomeCandidate, Placement};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{Incarnation, NodeId};
+use crate::protocol::nacos::Instance;
 
 use super::message::{LeaseOffer, OfferOutcome};
 use super::request::LeaseTerms;
@@ -60,6 +61,15 @@ impl Sharing {
     }
 }
 
+/// A doubt about the text of a lease.
+#[derive(Debug, Default)]
+pub(super) struct Dispute {
+    /// The other text, if this node has seen one.
+    rival: Option<Arc<str>>,
+    /// How often the client was asked to register again.
+    asked: u8,
+}
+
 #[derive(Debug)]
 pub(super) struct Lease {
     pub(super) holder: Caller,
@@ -73,7 +83,7 @@ pub(super) struct Lease {
     pub(super) is_awaited: bool,
     /// Another node may have a different text. Heartbeats raise the stamps of both, so only the
     /// client can tell which is right.
-    pub(super) is_disputed: bool,
+    pub(super) dispute: Option<Box<Dispute>>,
     pub(super) publication: Publication,
     /// The number of renewals since the lease was last published or checked.
     pub(super) unchecked_renewals: u8,
@@ -93,7 +103,7 @@ impl Lease {
             renewed_at: Instant::default(),
             is_overdue: false,
             is_awaited: false,
-            is_disputed: false,
+            dispute: None,
             publication: Publication::Copy,
             unchecked_renewals: 0,
             handover_until: Instant::default(),
@@ -111,6 +121,21 @@ impl Lease {
         self.stamp = stamp.max(self.stamp.saturating_add(1));
         self.renewed_at = now;
         self.is_overdue = false;
+    }
+
+    /// Whether a heartbeat should lead to a new registration, to settle a dispute. `described` is the
+    /// instance of a full heartbeat, which may omit fields.
+    pub(super) fn needs_registration(&mut self, described: Option<&LeaseTerms>) -> bool {
+        let Some(dispute) = &mut self.dispute else {
+            return false;
+        };
+        if let Some(described) = described {
+            return dispute.rival.as_ref() == Some(&described.text);
+        }
+        dispute.asked = dispute.asked.saturating_add(1);
+        // An SDK registers again from the data of its heartbeats, which would enable the instance.
+        dispute.asked <= limits::LEASE_DISPUTE_ASKS_MAX
+            && Instance::parse(&self.terms.text).is_some_and(|it| it.enabled)
     }
 
     /// Counts a renewal that publishes nothing. Returns true if a check is due.
@@ -187,7 +212,17 @@ impl Lease {
         // A renewal counts whatever the clocks show.
         self.renewed_at = self.renewed_at.max(now - offer.silence);
         self.is_overdue &= is_late;
-        self.is_disputed |= has_other_text && !self.is_copy();
+        if has_other_text && !self.is_copy() {
+            let loser = if offer.stamp <= self.stamp {
+                &offer.terms
+            } else {
+                &self.terms
+            };
+            self.dispute = Some(Box::new(Dispute {
+                rival: Some(Arc::clone(&loser.text)),
+                asked: 0,
+            }));
+        }
         if offer.stamp <= self.stamp {
             return has_resumed && !self.is_copy();
         }

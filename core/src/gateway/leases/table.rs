@@ -76,7 +76,9 @@ impl LeaseTable {
         self.store.update_all(|key, lease| {
             let placement = homes.place(&key.client.subject);
             // The client may have changed its instance at another node meanwhile.
-            lease.is_disputed |= has_rejoined && placement.is_home;
+            if has_rejoined && placement.is_home {
+                lease.dispute.get_or_insert_default();
+            }
             if std::mem::replace(&mut lease.placement, placement) != placement {
                 // A partner that was out of reach may have seen a deregistration.
                 lease.sharing.shared = None;
@@ -126,7 +128,10 @@ impl LeaseTable {
             LeaseAction::Renew {
                 in_any_cluster,
                 or_put,
-            } => match (self.renew(now, &write, *in_any_cluster, out), or_put) {
+            } => match (
+                self.renew(now, &write, *in_any_cluster, or_put.as_ref(), out),
+                or_put,
+            ) {
                 (LeaseReply::Unknown, Some(terms)) => self.put(now, call, &write, terms, out),
                 (reply, _) => Some(Ok(reply)),
             },
@@ -170,7 +175,7 @@ impl LeaseTable {
         self.store.update(&key, |lease| {
             lease.holder = write.caller.clone();
             lease.terms = terms.clone();
-            lease.is_disputed = false;
+            lease.dispute = None;
             lease.renew(now, stamp);
         });
         let interval_ms = terms.interval_ms;
@@ -212,8 +217,11 @@ impl LeaseTable {
         now: Instant,
         write: &LeaseWrite,
         in_any_cluster: bool,
+        described: Option<&LeaseTerms>,
         out: &mut Effects,
     ) -> LeaseReply {
+        // A client that registers here now would not be listed on the other nodes.
+        let is_in_touch = self.delay.is_zero() && now >= self.moving_until;
         let (mut shortest_ms, mut is_disputed) = (u32::MAX, false);
         let keys = self.resolve(write, in_any_cluster);
         for key in &keys {
@@ -224,7 +232,7 @@ impl LeaseTable {
                     lease.is_copy().then_some(Cause::Registered)
                 };
                 lease.renew(now, write.stamp);
-                is_disputed |= lease.is_disputed;
+                is_disputed |= is_in_touch && lease.needs_registration(described);
                 shortest_ms = shortest_ms.min(lease.terms.interval_ms);
                 cause
             });

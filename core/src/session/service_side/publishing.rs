@@ -158,6 +158,28 @@ impl ServiceHandler<'_> {
         }
     }
 
+    /// Handles a deregistration that the owner reports.
+    pub(super) fn on_deregistered(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+        through: Precedence,
+    ) {
+        let (registrations, actions) = (
+            &mut self.side.registrations,
+            &mut self.side.registration_actions,
+        );
+        let has_ended = registrations
+            .end_graces(service, id, Some(through), actions)
+            .is_some();
+        if (has_ended || through == Precedence::UNCLAIMED)
+            && registrations.find(service, id).is_none()
+        {
+            self.side.overrides.on_deregistered(service, id, None);
+        }
+        self.perform_registration_actions();
+    }
+
     pub(super) fn on_drop_publishers(&mut self, connect_id: ConnectId, clients: &ClientSelector) {
         let actions = &mut self.side.registration_actions;
         let publishers = self

@@ -19,6 +19,7 @@ use super::lists::InstanceList;
 use super::provider::Intent;
 use super::{CallKind, OVERRIDDEN, OpenCall, SDKS, SERVICES, Sdk, Target};
 use crate::owners::nodes::ClusterWorld;
+use crate::owners::processes::SimProcess;
 
 /// The time within which a change reaches every cache. It covers one repeated call.
 const SETTLE_TIME: Duration = Duration::from_secs(4);
@@ -105,6 +106,8 @@ impl ClusterWorld {
         );
         let is_right = if now.since(checks.disturbed_at) > GRACE_TIME {
             shown == wanted
+        } else if wanted.is_none() && self.has_failed_over() {
+            !list.instances.contains_key(&call.app)
         } else {
             // An earlier connection or another node may still publish the instance.
             let is_owner_late = now.since(call.sent_at) > limits::READ_BARRIER_TIMEOUT / 2;
@@ -118,6 +121,17 @@ impl ClusterWorld {
                 "a query misses the acknowledged change of {provider:?}: {list:?}"
             ));
         }
+    }
+
+    /// Whether the last fault of a drill was the end of a process, and all nodes know of it.
+    fn has_failed_over(&self) -> bool {
+        let is_ready = |it: &SimProcess| {
+            it.ready_since
+                .is_some_and(|at| self.now.monotonic.since(at) > SETTLE_TIME)
+        };
+        self.scenario.is_drill
+            && (2 * SETTLE_TIME..GRACE_TIME).contains(&self.now.monotonic.since(self.exited_at))
+            && self.processes.iter().flatten().all(is_ready)
     }
 
     /// Checks a list against the newest one that the application has had.
@@ -192,7 +206,11 @@ impl ClusterWorld {
             let is_possible = match entry.cause {
                 Cause::Deregistered => provider.has_deregistered,
                 // During a handover, the home's removal may arrive before that of the other node.
-                Cause::Moved => !provider.is_wanted() || provider.wanted_from > 1,
+                Cause::Moved => {
+                    !provider.is_wanted()
+                        || provider.wanted_from > 1
+                            && self.now.monotonic.since(provider.changed_at) < SETTLE_TIME
+                }
                 cause => {
                     [Cause::HeartbeatTimeout, Cause::GraceExpired, Cause::Resync].contains(&cause)
                 }
@@ -323,7 +341,8 @@ impl ClusterWorld {
                 shown.is_some()
             }
             (Intent::Registered, _) => {
-                shown == Some(provider.revision) && is_removed != Some(&true)
+                shown == Some(provider.revision)
+                    && (is_removed == Some(&false) || !self.scenario.is_drill)
             }
             (Intent::Silent, Sdk::V1(ttl)) if age.as_secs() < ttl => true,
             (Intent::Silent, Sdk::Java1) if age < limits::NACOS_HEARTBEAT_EXPIRY => {

@@ -354,3 +354,29 @@ fn an_unlisted_lease_is_back_within_two_renewals() {
         }
     }
 }
+
+#[test]
+fn a_home_that_has_rejoined_asks_for_an_instance_again_unless_that_would_change_it() {
+    let (disabled, weighted) = (
+        format!("{ADDRESS}?nacos.enabled=false"),
+        format!("{ADDRESS}?weight=2"),
+    );
+    for (text, is_full, reply) in [
+        (&weighted, LIGHT, LeaseReply::Unknown),
+        (&weighted, FULL, RENEWED),
+        (&disabled, LIGHT, RENEWED),
+    ] {
+        let mut cluster = TestCluster::new(3);
+        cluster.send(1, register(text));
+        cluster
+            .members
+            .iter_mut()
+            .for_each(|it| it.incarnation.0 += 100);
+        cluster.announce_members();
+
+        assert_eq!(cluster.send(1, beat(ADDRESS, is_full)), reply, "{text}");
+        assert_eq!(cluster.texts(), [text]);
+        cluster.send(1, register(text));
+        assert_eq!(cluster.send(1, beat(ADDRESS, is_full)), RENEWED);
+    }
+}

@@ -207,6 +207,7 @@ impl DegradedList {
             stamp,
         } = listed.precedence;
         let came_here = self.registered.contains(&listed.register_id)
+            || removal == Precedence::UNCLAIMED
             || timestamp <= removal.timestamp && stamp <= removal.stamp;
         listed.awaits_client()
             || listed.holder.is_same_node(holder)

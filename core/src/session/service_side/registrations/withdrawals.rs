@@ -31,7 +31,7 @@ impl SessionRegistrations {
             self.remove_claim(connect_id, service, id, cause.into(), actions);
             return;
         }
-        let closed = self.end_graces(&service, &id, None, actions);
+        self.end_graces(&service, &id, None, actions);
         let own = self.remove_claim(
             connect_id,
             service.clone(),
@@ -39,7 +39,7 @@ impl SessionRegistrations {
             cause.into(),
             actions,
         );
-        if let Some(change) = own.or(closed).and_then(|token| self.changes.find(token)) {
+        if let Some(change) = own.and_then(|token| self.changes.find(token)) {
             change.pending = Some(pending);
         } else if self.ledger.find(&service, &id).is_some() {
             actions.push(pending.accepted());
