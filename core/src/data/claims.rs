@@ -131,7 +131,7 @@ impl Claims {
             Some(own) if own.is_active() => {
                 tombstone.is_some_and(|tombstone| tombstone.supersedes_version_of(precedence))
             }
-            // Its node has rejoined. No removal has hidden the claim so far, and its client has no reason to repeat it.
+            // Its node has rejoined or restarted. No removal has hidden the claim so far, and its client has no reason to repeat it.
             None if self.continues_active(&publisher) => false,
             _ => tombstone.is_some_and(|tombstone| tombstone.supersedes_late(precedence)),
         };
@@ -141,7 +141,7 @@ impl Claims {
             let holder = claim.publisher.holder;
             if claim.awaits_client() {
                 // A session that repeats its claim does not show that the client has returned.
-                return is_repeat && claim.publisher.precedence > precedence;
+                return is_repeat && claim.publisher.precedence.version > precedence.version;
             }
             !holder.is_same_node(publisher.holder)
         });
@@ -154,7 +154,7 @@ impl Claims {
         is_forbidden.then(|| tombstone.unwrap_or(precedence))
     }
 
-    /// Whether an earlier incarnation of a node has this very claim without versions.
+    /// Whether an earlier incarnation of a node has an active claim, and the client has no versions.
     fn continues_active(&self, claim: &Publisher) -> bool {
         let mut active = self
             .0
@@ -162,8 +162,7 @@ impl Claims {
             .filter(|it| it.is_active())
             .map(|it| &it.publisher);
         claim.holder.connect_id.is_gateway()
-            && active
-                .any(|it| it.holder.is_same_node(claim.holder) && it.precedence == claim.precedence)
+            && active.any(|it| it.holder.is_same_node(claim.holder))
     }
 
     /// Removes or holds a session's claim. Returns the tombstone that hides its successor, if one
@@ -204,6 +203,11 @@ impl Claims {
             is_held: false,
         });
         Some(tombstone).filter(|_| is_forbidden)
+    }
+
+    /// Removes the claims whose clients have not returned after a restart.
+    pub(super) fn end_waits(&mut self) {
+        self.0.retain(|claim| !claim.awaits_client());
     }
 
     /// Removes the held claims.

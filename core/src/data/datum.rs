@@ -444,7 +444,7 @@ impl Datum {
     pub(super) fn remove_predecessor(&mut self, publisher: &Publisher) -> ListChange {
         let previous = self.find_predecessor(publisher);
         previous.map_or(ListChange::Unchanged, |previous| {
-            self.remove_listed(&previous)
+            self.remove_awaited(&previous)
         })
     }
 
@@ -467,8 +467,13 @@ impl Datum {
         self.drop_extras_if_empty();
     }
 
+    /// Removes an awaited publisher. Its id stays listed if a session claims it.
+    pub(super) fn remove_awaited(&mut self, register_id: &RegisterId) -> ListChange {
+        self.update_claims(register_id, Claims::end_waits)
+    }
+
     /// Removes a publisher that no other session claims.
-    pub(super) fn remove_listed(&mut self, register_id: &RegisterId) -> ListChange {
+    fn remove_listed(&mut self, register_id: &RegisterId) -> ListChange {
         match self.publishers.remove(register_id) {
             Some(old) => self.record_removal(old),
             None => ListChange::Unchanged,

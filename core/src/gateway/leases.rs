@@ -151,6 +151,13 @@ impl Leases {
     }
 
     fn set_homes(&mut self, now: Instant, homes: Homes) {
+        if self
+            .homes()
+            .peers()
+            .any(|peer| homes.peers().all(|it| it != peer))
+        {
+            self.table.on_peer_lost(now);
+        }
         let until = now + limits::LEASE_ABSENT_NODE_TIME;
         self.absent
             .extend(self.table.homes().peers().map(|it| (it, until)));

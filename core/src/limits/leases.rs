@@ -45,3 +45,8 @@ pub const NACOS_POLLS_FORWARDED_MAX: usize = 64 << 10;
 
 /// How many heartbeats ask a client to register again when nodes may disagree about its instance.
 pub const LEASE_DISPUTE_ASKS_MAX: u8 = 3;
+/// How long a node that is cut off answers a repeated Nacos registration with 503, like a heartbeat. Afterwards an
+/// application that reaches no other node can restart.
+pub const LEASE_SEND_ON_TIME: Duration = Duration::from_secs(20);
+/// The loss of a node restarts the timers of all leases, at most once in this time.
+pub const LEASE_EXTENSION_INTERVAL: Duration = Duration::from_secs(60);

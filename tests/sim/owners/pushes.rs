@@ -14,6 +14,7 @@ use rollcall_core::session::{self, Session};
 use super::clients::{ClusterConnection, parse_entry};
 use super::invariants::{PublisherId, PushedList, VersionedList};
 use super::nodes::ClusterWorld;
+use super::scenario::OutageKind;
 
 impl ClusterWorld {
     /// Writes a push and checks it. Returns the events that the session gets in response.
@@ -116,7 +117,11 @@ impl ClusterWorld {
         if pushed.is_degraded() {
             return Ok(());
         }
-        self.check_durable(service, &pushed.list)?;
+        // The last node has read no disk. It repeats the last list that reached it.
+        let is_last = wire.is_some_and(|it| self.outage.is_at(it.node, OutageKind::LostMajority));
+        if !is_last || self.outage.second.has_struck {
+            self.check_durable(service, &pushed.list)?;
+        }
         self.check_owners_list(subscriber, service, pushed)
     }
 

@@ -246,7 +246,7 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
     ) {
         for register_id in register_ids {
             if let Some(datum) = self.writer.state.datums.get_mut(data_info_id) {
-                let change = datum.remove_listed(&register_id);
+                let change = datum.remove_awaited(&register_id);
                 self.writer.commit(now, data_info_id, change, cause);
             }
         }

@@ -183,6 +183,23 @@ impl Lease {
         !self.is_copy() && !self.placement.is_home
     }
 
+    /// The terms of the next offer. A home that has stored this lease is offered the rival text next. That
+    /// loses there, and so passes the dispute on.
+    pub(super) fn offered_terms(&self) -> LeaseTerms {
+        let state = self
+            .placement
+            .partner
+            .map(|it| SharedState::new(it, self.stamp));
+        let rival = self.dispute.as_ref().and_then(|it| it.rival.clone());
+        match rival.filter(|_| self.is_misplaced() && self.sharing.shared == state) {
+            Some(text) => LeaseTerms {
+                text,
+                ..self.terms.clone()
+            },
+            None => self.terms.clone(),
+        }
+    }
+
     /// When the lease is to be offered to its partner node.
     pub(super) fn offer_at(&self) -> Option<Instant> {
         let partner = self.placement.partner.filter(|it| !it.is_older)?;

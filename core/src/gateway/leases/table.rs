@@ -33,6 +33,8 @@ pub(super) struct LeaseTable {
     stalled_at: Instant,
     /// Until when the node refuses renewals, to make its clients move.
     moving_until: Instant,
+    /// Until when a node that is cut off treats a repeated Nacos registration as a renewal.
+    sending_on_until: Instant,
     is_stopping: bool,
     /// Added to all deadlines while renewals may go to nodes that are out of reach.
     delay: Duration,
@@ -58,6 +60,7 @@ impl LeaseTable {
             last_number: 0,
             stalled_at: Instant::default(),
             moving_until: Instant::default(),
+            sending_on_until: Instant::default(),
             is_stopping: false,
             delay: Duration::ZERO,
         }
@@ -92,11 +95,19 @@ impl LeaseTable {
         self.stalled_at = now;
     }
 
+    /// The last renewals may have gone to that node. One that keeps failing must not keep dead leases listed.
+    pub(super) fn on_peer_lost(&mut self, now: Instant) {
+        if now.since(self.stalled_at) >= limits::LEASE_EXTENSION_INTERVAL {
+            self.stalled_at = now;
+        }
+    }
+
     pub(super) fn on_asked_to_move(&mut self, now: Instant) {
         self.moving_until = now + limits::HTTP_MOVE_PERIOD;
     }
 
     pub(super) fn set_cut_off(&mut self, now: Instant, is_cut_off: bool) {
+        self.sending_on_until = now + limits::LEASE_SEND_ON_TIME * u32::from(is_cut_off);
         self.delay = limits::CUT_OFF_LEASE_DELAY * u32::from(is_cut_off);
         // The other nodes have gone down, so the clients that were sent there need time to return.
         if !is_cut_off && self.homes.has_unreachable_nodes() {
@@ -156,10 +167,14 @@ impl LeaseTable {
         let key = LeaseKey::new(&write.request, write.caller.owner_tag());
         let existing = self.store.get(&key);
         // A provider renews by repeating its registration.
-        let is_renewal = terms.unhealthy_after.is_none()
-            && existing.is_some_and(|it| {
-                it.publication == Publication::Confirmed && it.terms.text == terms.text
-            });
+        let is_repeat = existing.is_some_and(|it| {
+            it.publication == Publication::Confirmed && it.terms.text == terms.text
+        });
+        // So does a Nacos client that this node has just sent to another, which did not know it.
+        let is_sent_on = now < self.sending_on_until;
+        let is_renewal = is_repeat
+            && (terms.unhealthy_after.is_none()
+                || is_sent_on && existing.is_some_and(|it| !it.is_overdue));
         if !is_renewal && self.publishing.len() >= limits::LEASE_CALLS_MAX {
             return Some(Err(super::too_many_requests()));
         }
@@ -461,7 +476,7 @@ impl LeaseTable {
             let offer = LeaseOffer {
                 key: LeaseKey::clone(&key),
                 holder: lease.holder.clone(),
-                terms: lease.terms.clone(),
+                terms: lease.offered_terms(),
                 stamp: lease.stamp,
                 silence: now.since(lease.renewed_at.max(stalled_at)),
             };

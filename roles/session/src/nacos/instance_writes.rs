@@ -130,7 +130,10 @@ impl Nacos {
             return self.store(request, StoredChange::Register(named)).await;
         }
         let put = LeaseRequest::put_instance(self.id_of(&named.service), &named.instance);
-        self.gateway.lease(request.caller, put).await.map(drop)
+        match self.gateway.lease(request.caller, put).await? {
+            LeaseReply::Renewed { .. } => self.gateway.refuse_if_cut_off(),
+            _ => Ok(()),
+        }
     }
 
     async fn deregister(&self, request: &FormRequest<'_>) -> Result<(), Refusal> {

@@ -130,6 +130,7 @@ impl ClusterWorld {
                 .is_some_and(|at| self.now.monotonic.since(at) > SETTLE_TIME)
         };
         self.scenario.is_drill
+            && self.exited_at > Instant::default()
             && (2 * SETTLE_TIME..GRACE_TIME).contains(&self.now.monotonic.since(self.exited_at))
             && self.processes.iter().flatten().all(is_ready)
     }

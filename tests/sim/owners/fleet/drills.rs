@@ -21,6 +21,10 @@ pub(crate) fn run_drills(seed: u64, omitted: Option<OmittedRule>) -> Result<(), 
         ..Scenario::three_nodes()
     };
     let mut world = ClusterWorld::of(scenario, seed, omitted, Seed(seed));
+    // Until a link is up in both directions, a node does not know whether its peer sends causes.
+    for _ in 0..200 {
+        world.tick(TICK)?;
+    }
     for round in 0..=FAULTS {
         if round > 0 && world.is_stable() {
             world.inject_one_fault();

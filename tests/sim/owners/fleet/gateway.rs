@@ -9,11 +9,11 @@ use rollcall_core::auth::Permission;
 use rollcall_core::engine::ClientEffect;
 use rollcall_core::gateway::config::{ConfigListeners, ListenRequest, ListenerId};
 use rollcall_core::gateway::homes::{HomeCandidate, Homes};
-use rollcall_core::gateway::leases::{LeaseEvent, LeaseRequest};
+use rollcall_core::gateway::leases::{LeaseEvent, LeaseReply, LeaseRequest};
 use rollcall_core::gateway::stored::{StoredHomeCandidate, StoredHomes, StoredListing};
 use rollcall_core::gateway::{Caller, Guard, Protocol};
 use rollcall_core::gateway_table::{
-    ClientKind, GatewayEffect, GatewayHost, GatewayTable, LeaseRoute, TableOptions,
+    ClientKind, GatewayEffect, GatewayHost, GatewayTable, LeaseRoute, Reply, TableOptions,
 };
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::{MetaCommand, MetaState, drained};
@@ -576,7 +576,8 @@ impl ClusterWorld {
                         .calls
                         .get(&ticket)
                         .is_some_and(|it| it.kind == CallKind::Heartbeat);
-                    let result = if is_heartbeat {
+                    let is_renewal = matches!(result, Ok(Reply::Lease(LeaseReply::Renewed { .. })));
+                    let result = if is_heartbeat || is_renewal {
                         sent_on.and(result)
                     } else {
                         result
