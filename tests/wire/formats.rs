@@ -202,10 +202,13 @@ fn added_in(protocol: u8) -> Json {
         5 => {
             let mut links = links();
             links["ToSession"] = first_links()["ToSession"].take();
+            let to_data = links["ToData"]["ENUM"].as_object_mut().unwrap();
+            to_data.retain(|_, variant| variant.get("Version").is_none());
             json!({ "links": links })
         }
         6 => {
             let mut added = Layouts::new().with::<NodeCondition>().listed();
+            added["ToData"] = links()["ToData"].take();
             added["ToSession"] = links()["ToSession"].take();
             json!({ "links": added })
         }

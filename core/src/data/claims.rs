@@ -210,6 +210,10 @@ impl Claims {
         self.0.retain(|claim| !claim.awaits_client());
     }
 
+    pub(super) fn has_held(&self) -> bool {
+        self.0.iter().any(|claim| claim.is_held)
+    }
+
     /// Removes the held claims.
     pub(super) fn end_holds(&mut self) {
         self.0.retain(|claim| !claim.is_held);

@@ -392,10 +392,12 @@ impl Datum {
             .collect()
     }
 
-    /// Whether any listed publisher is held.
+    /// Whether any claim is held, listed or hidden.
     pub(super) fn has_held(&self) -> bool {
         let extras = self.extras.as_ref();
-        extras.is_some_and(|extras| !extras.held.is_empty())
+        extras.is_some_and(|extras| {
+            !extras.held.is_empty() || extras.hidden.values().any(Claims::has_held)
+        })
     }
 
     /// Whether removing this session's claim would remove the id from the list.

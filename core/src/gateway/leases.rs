@@ -151,19 +151,12 @@ impl Leases {
     }
 
     fn set_homes(&mut self, now: Instant, homes: Homes) {
-        if self
-            .homes()
-            .peers()
-            .any(|peer| homes.peers().all(|it| it != peer))
-        {
-            self.table.on_peer_lost(now);
-        }
         let until = now + limits::LEASE_ABSENT_NODE_TIME;
         self.absent
             .extend(self.table.homes().peers().map(|it| (it, until)));
         self.absent
             .retain(|&node, until| now < *until && !homes.peers().any(|it| it == node));
-        self.table.set_homes(homes);
+        self.table.set_homes(now, homes);
     }
 
     /// Sends a deregistration for which no client waits, if `node` can still be asked.

@@ -45,8 +45,9 @@ pub const NACOS_POLLS_FORWARDED_MAX: usize = 64 << 10;
 
 /// How many heartbeats ask a client to register again when nodes may disagree about its instance.
 pub const LEASE_DISPUTE_ASKS_MAX: u8 = 3;
-/// How long a node that is cut off answers a repeated Nacos registration with 503, like a heartbeat. Afterwards an
+/// How long a node that is cut off answers the registration of a known instance with 503, like a heartbeat. Afterwards an
 /// application that reaches no other node can restart.
 pub const LEASE_SEND_ON_TIME: Duration = Duration::from_secs(20);
-/// The loss of a node restarts the timers of all leases, at most once in this time.
-pub const LEASE_EXTENSION_INTERVAL: Duration = Duration::from_secs(60);
+/// A deregistration also ends the grace period of a registration that seems this much newer, because the clocks of
+/// nodes differ.
+pub const DEREGISTRATION_SKEW_MS: i64 = 2_000;

@@ -35,7 +35,13 @@ pub struct Precedence {
 }
 
 impl Precedence {
-    /// That of a removal which hides no claim, such as a deregistration on a connection that has not registered the instance.
+    /// That of a removal which affects no other claim.
+    pub const LOWEST: Self = Self {
+        stamp: 1,
+        ..Self::UNCLAIMED
+    };
+
+    /// That of a deregistration on a connection that has not registered the instance.
     pub const UNCLAIMED: Self = Self {
         version: 1,
         stamp: 0,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::slots::SlotTable;
+use rollcall_core::cluster::slots::{SlotRow, SlotTable};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::NodeId;
@@ -100,6 +100,7 @@ impl ClusterWorld {
         }
         if fault != SecondFault::OtherFrozen {
             self.strand_clients_if_removed(node);
+            self.forget_fleet_if_only_copy(node);
         }
         let restarts_at = match fault {
             SecondFault::OtherFrozen => return self.freeze(node, 6_000),
@@ -131,6 +132,19 @@ impl ClusterWorld {
             if let Some(wire) = client.connection.filter(|wire| wire.node == node) {
                 client.stranded_through = wire.number;
             }
+        }
+    }
+
+    /// A slot whose only copy fails is rebuilt from the clients of the other nodes.
+    fn forget_fleet_if_only_copy(&mut self, node: usize) {
+        let is_only =
+            |row: &SlotRow| row.owner == self.node_ids[node] && row.first_replica.is_none();
+        if self
+            .meta
+            .table()
+            .is_some_and(|it| it.rows().any(|(_, row)| is_only(row)))
+        {
+            self.forget_fleet_history();
         }
     }
 

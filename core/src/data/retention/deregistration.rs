@@ -7,6 +7,7 @@ use crate::cluster::exchange::{Removal, ToSession};
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
 use crate::history::Cause;
+use crate::limits;
 use crate::machine::Now;
 use crate::model::names::{DataInfoId, NodeCore, RegisterId};
 use crate::model::publisher::Precedence;
@@ -44,7 +45,11 @@ impl Deregistration {
         let datum = writer.state.datums.get(&self.service).into_iter();
         let claims = datum.flat_map(|it| it.claims_to(&self.id));
         let is_unclaimed = self.precedence == Precedence::UNCLAIMED;
-        let older = claims.filter(|it| is_unclaimed || it.precedence <= self.precedence);
+        let latest = self
+            .precedence
+            .timestamp
+            .saturating_add(limits::DEREGISTRATION_SKEW_MS);
+        let older = claims.filter(|it| is_unclaimed || it.precedence.timestamp <= latest);
         for (holder, precedence) in Vec::from_iter(older.map(|it| (it.holder, it.precedence))) {
             let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
             if let Some(session) = writer.topology.session_of(holder, sender) {

@@ -79,6 +79,8 @@ pub(super) struct Lease {
     pub(super) renewed_at: Instant,
     /// The renewal is overdue, so the lease is published as unhealthy.
     pub(super) is_overdue: bool,
+    /// The timers were restarted since the last renewal.
+    pub(super) is_extended: bool,
     /// The client waits for the result of its registration, and cannot renew meanwhile.
     pub(super) is_awaited: bool,
     /// Another node may have a different text. Heartbeats raise the stamps of both, so only the
@@ -102,6 +104,7 @@ impl Lease {
             stamp: 0,
             renewed_at: Instant::default(),
             is_overdue: false,
+            is_extended: false,
             is_awaited: false,
             dispute: None,
             publication: Publication::Copy,
@@ -120,7 +123,17 @@ impl Lease {
     pub(super) fn renew(&mut self, now: Instant, stamp: u64) {
         self.stamp = stamp.max(self.stamp.saturating_add(1));
         self.renewed_at = now;
-        self.is_overdue = false;
+        (self.is_overdue, self.is_extended) = (false, false);
+    }
+
+    /// Restarts the timers of a healthy Nacos instance, whose client waits long for a node that has failed.
+    /// A node that keeps failing must not keep a dead instance listed.
+    pub(super) fn extend_once(&mut self, from: Instant) {
+        let may_extend =
+            self.terms.unhealthy_after.is_some() && !self.is_overdue && !self.is_extended;
+        if may_extend && from > self.renewed_at {
+            (self.renewed_at, self.is_extended) = (from, true);
+        }
     }
 
     /// Whether a heartbeat should lead to a new registration, to settle a dispute. `described` is the

@@ -31,9 +31,11 @@ pub(super) struct LeaseTable {
     last_number: u64,
     /// No timer counts from before this.
     stalled_at: Instant,
+    /// When a node to which renewals may have gone was last lost. It can be this one.
+    peer_lost_at: Instant,
     /// Until when the node refuses renewals, to make its clients move.
     moving_until: Instant,
-    /// Until when a node that is cut off treats a repeated Nacos registration as a renewal.
+    /// Until when a node that is cut off answers the registration of a known lease as a renewal.
     sending_on_until: Instant,
     is_stopping: bool,
     /// Added to all deadlines while renewals may go to nodes that are out of reach.
@@ -59,6 +61,7 @@ impl LeaseTable {
             publishing: BTreeMap::new(),
             last_number: 0,
             stalled_at: Instant::default(),
+            peer_lost_at: Instant::default(),
             moving_until: Instant::default(),
             sending_on_until: Instant::default(),
             is_stopping: false,
@@ -70,12 +73,19 @@ impl LeaseTable {
         &self.homes
     }
 
-    pub(super) fn set_homes(&mut self, homes: Homes) {
+    pub(super) fn set_homes(&mut self, now: Instant, homes: Homes) {
         if homes == self.homes {
             return;
         }
         let has_rejoined =
             homes.incarnation().is_some() && homes.incarnation() != self.homes.incarnation();
+        let has_lost_peer = self
+            .homes
+            .peers()
+            .any(|peer| homes.peers().all(|it| it != peer));
+        if has_lost_peer || has_rejoined {
+            self.peer_lost_at = now;
+        }
         self.store.update_all(|key, lease| {
             let placement = homes.place(&key.client.subject);
             // The client may have changed its instance at another node meanwhile.
@@ -93,13 +103,6 @@ impl LeaseTable {
 
     pub(super) fn on_stall(&mut self, now: Instant) {
         self.stalled_at = now;
-    }
-
-    /// The last renewals may have gone to that node. One that keeps failing must not keep dead leases listed.
-    pub(super) fn on_peer_lost(&mut self, now: Instant) {
-        if now.since(self.stalled_at) >= limits::LEASE_EXTENSION_INTERVAL {
-            self.stalled_at = now;
-        }
     }
 
     pub(super) fn on_asked_to_move(&mut self, now: Instant) {
@@ -167,14 +170,12 @@ impl LeaseTable {
         let key = LeaseKey::new(&write.request, write.caller.owner_tag());
         let existing = self.store.get(&key);
         // A provider renews by repeating its registration.
-        let is_repeat = existing.is_some_and(|it| {
-            it.publication == Publication::Confirmed && it.terms.text == terms.text
-        });
-        // So does a Nacos client that this node has just sent to another, which did not know it.
-        let is_sent_on = now < self.sending_on_until;
-        let is_renewal = is_repeat
-            && (terms.unhealthy_after.is_none()
-                || is_sent_on && existing.is_some_and(|it| !it.is_overdue));
+        let is_renewal = terms.unhealthy_after.is_none()
+            && existing.is_some_and(|it| {
+                it.publication == Publication::Confirmed && it.terms.text == terms.text
+            });
+        // The other nodes are about to drop this lease, so its client must go there as with a heartbeat.
+        let is_sent_on = now < self.sending_on_until && existing.is_some();
         if !is_renewal && self.publishing.len() >= limits::LEASE_CALLS_MAX {
             return Some(Err(super::too_many_requests()));
         }
@@ -198,9 +199,14 @@ impl LeaseTable {
             self.check_if_due(&key, out);
             return Some(Ok(LeaseReply::Renewed { interval_ms }));
         }
+        let reply = if is_sent_on {
+            LeaseReply::Renewed { interval_ms }
+        } else {
+            LeaseReply::Registered { interval_ms }
+        };
         let pending = PendingPublish {
             key,
-            waiting: Some((call, LeaseReply::Registered { interval_ms })),
+            waiting: Some((call, reply)),
             is_retry: false,
             cause: Cause::Registered,
         };
@@ -430,9 +436,10 @@ impl LeaseTable {
             return false;
         };
         let (stalled_at, moving_until) = (self.stalled_at, self.moving_until);
-        let is_stopping = self.is_stopping;
+        let (is_stopping, peer_lost_at) = (self.is_stopping, self.peer_lost_at);
         let step = self.store.update(&key, |lease| {
             lease.renewed_at = lease.renewed_at.max(stalled_at);
+            lease.extend_once(peer_lost_at);
             let silence = now.since(lease.renewed_at);
             let is_late = lease.terms.unhealthy_after.is_some_and(|it| silence >= it);
             // The renewals go to another node, and an unhealthy registration would hide that one's.

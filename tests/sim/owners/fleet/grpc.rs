@@ -226,7 +226,7 @@ impl ClusterWorld {
             CallKind::Subscribe if is_ok && one.sdk == Sdk::Go => {
                 one.grpc.is_subscribed[call.service] = true;
                 list.into_iter()
-                    .for_each(|it| self.store_list(call.app, it));
+                    .for_each(|it| self.store_response(call.app, it));
             }
             CallKind::Subscribe | CallKind::Resubscribe => {
                 one.grpc.is_subscribed[call.service] = is_ok;

@@ -115,7 +115,9 @@ impl ClusterWorld {
     fn note_blocked(&mut self, app: usize, index: usize, time: Duration) {
         let blocked_for = &mut self.fleet.apps[app].http.threads[index].blocked_for;
         *blocked_for += time;
-        if index == WRITER && *blocked_for > 2 * CONNECT_TIMEOUT {
+        // The first of two faults has used up part of the lease.
+        let attempts = if self.outage.second.has_struck { 1 } else { 2 };
+        if index == WRITER && *blocked_for > attempts * CONNECT_TIMEOUT {
             self.excuse(app);
         }
     }

@@ -87,6 +87,13 @@ impl InstanceList {
 }
 
 impl ClusterWorld {
+    /// A node cannot know that a new subscriber holds another list of the same millisecond.
+    pub(super) fn store_response(&mut self, app: usize, list: InstanceList) {
+        let cached = &mut self.fleet.apps[app].consumer.cache[list.service];
+        cached.take_if(|it| it.ref_time == list.ref_time && it.version < list.version);
+        self.store_list(app, list);
+    }
+
     /// The last write wins, except that the Go SDK takes only a later list.
     pub(super) fn store_list(&mut self, app: usize, list: InstanceList) {
         let app = &mut self.fleet.apps[app];
@@ -94,6 +101,8 @@ impl ClusterWorld {
         // No node knows such a version any more, as for a Bolt subscriber.
         let is_known =
             |it: &&InstanceList| !(it.version.is_degraded() && self.has_lost_degraded_versions);
+        // A cluster that has lost every copy of a service does not empty the client's list, by design.
+        cached.take_if(|it| it.ref_time == 0);
         if app.sdk != Sdk::Go
             || cached
                 .as_ref()

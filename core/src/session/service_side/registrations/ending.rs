@@ -32,8 +32,7 @@ impl ClaimEnding {
         match self.cause {
             Cause::Moved | Cause::HeartbeatTimeout if !self.may_return => Precedence {
                 version: claim.version,
-                timestamp: 0,
-                stamp: 0,
+                ..Precedence::LOWEST
             },
             _ => claim,
         }
