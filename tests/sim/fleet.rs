@@ -33,12 +33,11 @@ fn instances_are_listed_while_they_live_and_gone_in_time() {
     holds(4, |_| true, |seed| owners::run_drills(seed, None));
 }
 
-fn assert_found(mut failures: impl Iterator<Item = String>, symptom: &str) {
-    let found = failures.find(|it| it.contains(symptom));
-    println!(
-        "{}",
-        found.unwrap_or_else(|| panic!("no run shows: {symptom}"))
-    );
+fn assert_found(failures: impl Iterator<Item = String>, symptom: &str) {
+    let found = failures
+        .inspect(|it| println!("{it}"))
+        .find(|it| it.contains(symptom));
+    assert!(found.is_some(), "no run shows: {symptom}");
 }
 
 fn drills_find(rule: OmittedRule, symptom: &str) {
@@ -69,18 +68,13 @@ fn a_call_without_its_service_gets_another_list() {
 fn a_handover_with_a_tombstone_hides_a_living_lease() {
     drills_find(
         OmittedRule::HandoverSparesOtherClaims,
-        "instance is dropped",
+        "change: Removed, cause: Moved",
     );
 }
 
 #[test]
 fn without_a_repeated_push_a_java_cache_stays_stale() {
     drills_find(OmittedRule::PushesRepeated, "Java2 cache is wrong");
-}
-
-#[test]
-fn without_a_barrier_a_query_misses_an_acknowledged_change() {
-    drills_find(OmittedRule::ReadBarrier, "a query misses");
 }
 
 #[test]

@@ -608,7 +608,7 @@ macro_rules! omitted {
 }
 
 omitted! {
-    replica_first: ReplicaFirst at 155,
+    replica_first: ReplicaFirst at 114,
     declared_by_all: ResyncedByAll at 2,
     interest_again: InterestAgain at 4,
     declare_again: ResyncAgain at 2,
@@ -618,9 +618,9 @@ omitted! {
     told_again: ResentAfterLink at 5,
     level_only: InSyncOnly at 199,
     declared_anew: SessionRejoins at 30,
-    keepers_first: PreviousReplicasFirst at 53,
+    keepers_first: PreviousReplicasFirst at 41,
     unsynced_journals_count: UnsyncedJournalsCount at 2568,
-    keepers_asked: PreviousReplicasQueried at 9638,
+    keepers_asked: PreviousReplicasQueried at 40742,
     shown_declared: CachedListsResynced at 94,
     removed_declared: RemovalsResynced at 666,
     sessions_fenced_by_life: SessionsFencedByIncarnation at 142,
@@ -635,7 +635,7 @@ omitted! {
     links_probed: LinksProbed at 1,
     follows_over_links: FollowsOverLinks at 130,
     clients_moved: ClientsMoved at 16,
-    degraded_mode: DegradedMode at 54,
+    degraded_mode: DegradedMode at 128,
     success_awaits_owner: SuccessAwaitsOwner at 16,
     foreign_cluster_reported: ForeignClusterReported at 19,
     copies_recorded: CopiesRecorded at 11,

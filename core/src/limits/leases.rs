@@ -48,6 +48,6 @@ pub const LEASE_DISPUTE_ASKS_MAX: u8 = 3;
 /// How long a node that is cut off answers the registration of a known instance with 503, like a heartbeat. Afterwards an
 /// application that reaches no other node can restart.
 pub const LEASE_SEND_ON_TIME: Duration = Duration::from_secs(20);
-/// A deregistration also ends the grace period of a registration that seems this much newer, because the clocks of
+/// A deregistration also ends the grace period of a lost node's registration that seems this much newer, because the clocks of
 /// nodes differ.
 pub const DEREGISTRATION_SKEW_MS: i64 = 2_000;

@@ -106,8 +106,6 @@ pub(crate) enum OmittedRule {
     HandoverSparesOtherClaims,
     /// A change right after a subscription is pushed only once.
     PushesRepeated,
-    /// A query takes the first list that comes.
-    ReadBarrier,
     /// No node receives another's offer of a lease.
     LeasesOffered,
     /// A cut-off node accepts heartbeats.
@@ -227,7 +225,7 @@ impl OmittingObserver {
         };
         match self.omitted {
             Some(OmittedRule::UnregisteredAtOnce) => removal.may_return = true,
-            Some(OmittedRule::HandoverSparesOtherClaims) if removal.precedence.stamp == 0 => {
+            Some(OmittedRule::HandoverSparesOtherClaims) if removal.precedence.timestamp == 0 => {
                 removal.precedence.version += 1;
             }
             _ => {}

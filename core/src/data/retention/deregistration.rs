@@ -53,6 +53,9 @@ impl Deregistration {
         for (holder, precedence) in Vec::from_iter(older.map(|it| (it.holder, it.precedence))) {
             let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
             if let Some(session) = writer.topology.session_of(holder, sender) {
+                if !is_unclaimed && precedence > self.precedence {
+                    continue;
+                }
                 let message = ToSession::Deregistered {
                     data_info_id,
                     register_id,

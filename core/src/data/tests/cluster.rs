@@ -185,6 +185,7 @@ impl TestDataNodes {
                     };
                     self.handle(node, done);
                 }
+                Effect::Report(crate::data::report::DataReport::RestartGraceEnded { .. }) => {}
                 effect => panic!("there is no disk: {effect:?}"),
             }
         }

@@ -83,6 +83,10 @@ impl AddressRecords {
         found
     }
 
+    pub(super) fn is_shared(&self) -> bool {
+        self.records.len() > 1
+    }
+
     pub(super) fn in_other_clusters(
         of: &PersistentInstance,
         meta: &MetaState,

@@ -403,6 +403,9 @@ fn an_instance_whose_home_has_changed_is_dropped_after_a_delay() {
     node.listing.reload_all(node.now, &node.meta, &node.guard);
 
     assert_eq!(node.effects(), [""; 0]);
+    for _ in 0..3 {
+        assert!(!node.round().contains(&"expire -".to_owned()));
+    }
     assert_eq!(node.round(), ["expire -"]);
     assert!(node.listing.is_empty());
 }

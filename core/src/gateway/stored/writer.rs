@@ -137,9 +137,11 @@ impl StoredWriter {
             StoredChange::Register(persistent) => self.register(persistent, author, meta),
             StoredChange::Deregister(persistent) => {
                 let records = AddressRecords::find(persistent, meta);
+                // A further step would find only the instances of other keys, and be denied.
+                let is_shared = records.is_shared();
                 Ok(match &records.changeable_by(author, guard)?[..] {
                     [] => WriteStep::Done,
-                    [(id, only)] if only.persistent.is_at_same_address(persistent) => {
+                    [(id, only)] if is_shared || only.persistent.is_at_same_address(persistent) => {
                         WriteStep::Finish(removal(id, meta))
                     }
                     [(id, _), ..] => WriteStep::Prepare(removal(id, meta)),

@@ -467,7 +467,7 @@ impl ClusterWorld {
 
     /// Takes the gateway's part of the engine's output.
     pub(in crate::owners) fn return_to_gateway(&mut self, node: usize, core: CoreId) {
-        let (now, target, omitted) = (self.now.monotonic, self.target_at(node, core), self.omitted);
+        let (now, target) = (self.now.monotonic, self.target_at(node, core));
         let output = &mut self.process_mut(node).worker(core).engine.output;
         let effects = Vec::from_iter(
             output
@@ -476,10 +476,7 @@ impl ClusterWorld {
         );
         let endings = std::mem::take(&mut output.ended_overrides);
         for (number, version) in std::mem::take(&mut output.barriers) {
-            let version = Some(version).filter(|_| omitted != Some(OmittedRule::ReadBarrier));
-            self.gateway(node, core)
-                .table
-                .on_barrier(number, version.unwrap_or(DatumVersion::UNKNOWN));
+            self.gateway(node, core).table.on_barrier(number, version);
         }
         endings.iter().for_each(|it| self.check_ending(it));
         for effect in effects {

@@ -17,7 +17,7 @@ use crate::api::ApiCall;
 use crate::endpoint::NacosMove;
 use crate::gather;
 use crate::node::{AdminNode, ClusterFacts, label};
-use crate::peer_query::BalanceQuery;
+use crate::peer_query::{BalanceQuery, PeerError};
 use crate::peers::{ask, peer_queries};
 
 peer_queries! {
@@ -142,6 +142,7 @@ pub async fn redirects(node: &dyn AdminNode, transfers: &Transfers, clients: u64
     for (id, fraction, answer) in asked.collect::<Vec<_>>() {
         let listener = match answer.await {
             Ok(listener) => listener,
+            Err(PeerError::Undecodable) => None,
             // An older node does not report its listener. Like the server list, assume the port
             // of this node, unless both are on one host.
             Err(_) if host(&cluster, id) == host(&cluster, cluster.node) => None,
