@@ -91,3 +91,39 @@ fn heartbeats_at_a_cut_off_node_make_instances_flap() {
 fn a_node_that_is_behind_takes_a_listener_back() {
     cut_off_nodes_find(OmittedRule::ListenersSpared, "goes back");
 }
+
+fn seeds_hold(seeds: &[u64]) {
+    for &seed in seeds {
+        assert_eq!(owners::run(seed, None).map(drop), Ok(()));
+    }
+}
+
+#[test]
+fn the_end_of_a_restart_grace_period_leaves_live_claims() {
+    seeds_hold(&[5_076, 101_793]);
+}
+
+#[test]
+fn a_persistent_instance_stays_when_its_home_restarts_with_an_earlier_clock() {
+    seeds_hold(&[3_595, 101_053]);
+}
+
+#[test]
+fn a_hidden_held_claim_ends_after_a_takeover() {
+    seeds_hold(&[3_238]);
+}
+
+#[test]
+fn a_lease_outlasts_the_heartbeats_that_went_to_a_lost_node() {
+    seeds_hold(&[3_551, 5_482, 100_621, 101_333, 105_156]);
+}
+
+#[test]
+fn a_disputed_lease_is_settled_at_its_next_home() {
+    seeds_hold(&[4_960, 5_141]);
+}
+
+#[test]
+fn a_handover_that_is_resent_ends_no_grace_period() {
+    seeds_hold(&[200_174, 302_546]);
+}
