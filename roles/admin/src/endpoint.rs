@@ -1,21 +1,13 @@
 //! Identifies the handler of each route, and the admin role that each change requires.
 
-use std::pin::Pin;
-use std::rc::Rc;
-
-use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{AdminRole, Permission};
 use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::Switch;
-use rollcall_io::http::HttpResponse;
 
-use super::api::ApiCall;
-use super::{AdminNode, Role};
-
-type Responding<'a> = Pin<Box<dyn Future<Output = Result<HttpResponse, ApiError>> + 'a>>;
+use super::Role;
 
 /// The handler of a route.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Endpoint {
     Health(Role),
     Alive,
@@ -45,9 +37,13 @@ pub(super) enum Endpoint {
     SignOut,
 
     Change(AdminChange),
-    Nacos(NacosView),
-    /// A read that needs the cores, and nothing of the server but the node.
-    Read(for<'a> fn(&'a Rc<dyn AdminNode>, &'a ApiCall) -> Responding<'a>),
+    ClientsOffQuery,
+    ClientsOffByZone,
+
+    Discovery(DiscoveryEndpoint),
+    Session(SessionEndpoint),
+    Data(DataEndpoint),
+    Meta(MetaEndpoint),
 }
 
 impl Endpoint {
@@ -98,6 +94,62 @@ pub(super) enum Listing {
     Services,
     Registrations,
     Clients,
+}
+
+/// The endpoints from which clients get the list of session servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DiscoveryEndpoint {
+    Servers,
+    ServersJson,
+    ServersWithWeight,
+    ServersOfDataCenter,
+    ServersAlive,
+    ConnectionNumber,
+}
+
+/// The read-only endpoints of the session port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SessionEndpoint {
+    RegistrationsById,
+    RegistrationsByConnection,
+    Count,
+    PushSwitch,
+    Ids,
+    IdsChecksum,
+    IdsByCount,
+    Publishers,
+    ZonePublishers,
+    ClientServices,
+    CheckVersion,
+    ServerList,
+    Nacos(NacosView),
+    Connections,
+    ConnectionDetails,
+}
+
+/// The read-only endpoints of the data port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DataEndpoint {
+    Datum,
+    StoredByConnection,
+    DatumCount,
+    DatumSizes,
+    DatumSummary,
+    DatumIds,
+    ServerList,
+}
+
+/// The read-only endpoints of the meta port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MetaEndpoint {
+    Nodes,
+    Peers,
+    PushSwitch,
+    RenewSwitches,
+    DecisionMode,
+    Provided,
+    DataCenter,
+    ShutdownQuery,
 }
 
 /// An endpoint that changes something.

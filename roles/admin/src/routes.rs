@@ -181,39 +181,48 @@ pub fn is_nacos_admin_path(path: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::endpoint::SessionEndpoint;
 
-    fn pattern(role: Role, method: &Method, path: &str) -> Option<&'static str> {
-        find(role, method, path).ok().map(|found| found.route.path)
+    fn endpoint(role: Role, method: &Method, path: &str) -> Option<Endpoint> {
+        find(role, method, path)
+            .ok()
+            .map(|found| found.route.endpoint)
     }
 
     #[test]
     fn a_pattern_captures_its_variable_segment() {
         let found = find(Role::Session, &Method::GET, "/digest/pub/data/query").expect("a route");
 
-        assert_eq!(found.route.path, "/digest/{type}/data/query");
+        assert_eq!(
+            found.route.endpoint,
+            Endpoint::Session(SessionEndpoint::RegistrationsById)
+        );
         assert_eq!(found.capture, "pub");
         assert_eq!(
-            pattern(Role::Session, &Method::GET, "/digest//data/query"),
+            endpoint(Role::Session, &Method::GET, "/digest//data/query"),
             None
         );
         assert_eq!(
-            pattern(Role::Session, &Method::GET, "/digest/a/b/data/query"),
+            endpoint(Role::Session, &Method::GET, "/digest/a/b/data/query"),
             None
         );
     }
 
     #[test]
     fn a_trailing_slash_is_ignored() {
-        let health = Some("/health/check");
+        let health = Some(Endpoint::Health(Role::Data));
 
-        assert_eq!(pattern(Role::Data, &Method::GET, "/health/check/"), health);
-        assert_eq!(pattern(Role::Data, &Method::GET, "/health/check//"), None);
-        assert_eq!(pattern(Role::Data, &Method::GET, "/"), Some("/"));
+        assert_eq!(endpoint(Role::Data, &Method::GET, "/health/check/"), health);
+        assert_eq!(endpoint(Role::Data, &Method::GET, "/health/check//"), None);
+        assert_eq!(
+            endpoint(Role::Data, &Method::GET, "/"),
+            Some(Endpoint::Root)
+        );
     }
 
     #[test]
     fn head_reads_but_never_changes() {
-        assert!(pattern(Role::Session, &Method::HEAD, "/api/servers/query").is_some());
+        assert!(endpoint(Role::Session, &Method::HEAD, "/api/servers/query").is_some());
 
         let refused = find(Role::Meta, &Method::HEAD, "/stopPushDataSwitch/open")
             .expect_err("HEAD changes nothing");
@@ -228,9 +237,9 @@ mod tests {
 
     #[test]
     fn a_port_has_its_own_paths() {
-        assert!(pattern(Role::Session, &Method::GET, "/api/servers/query").is_some());
-        assert!(pattern(Role::Meta, &Method::GET, "/api/servers/query").is_none());
-        assert!(pattern(Role::Data, &Method::GET, "/persistentData/query").is_none());
+        assert!(endpoint(Role::Session, &Method::GET, "/api/servers/query").is_some());
+        assert!(endpoint(Role::Meta, &Method::GET, "/api/servers/query").is_none());
+        assert!(endpoint(Role::Data, &Method::GET, "/persistentData/query").is_none());
     }
 
     #[test]

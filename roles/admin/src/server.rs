@@ -19,12 +19,16 @@ use rollcall_io::http::{
     HttpServer, HttpService, RequestHead, Urgency,
 };
 
+use super::api::session_nodes::{self, Reach};
 use super::api::{self, ApiCall};
 use super::auth::access::{self, AdminGrant};
 use super::auth::audit::AuditLog;
 use super::auth::tickets::Tickets;
 use super::console::{self, RecentHistory};
-use super::endpoint::{AdminChange, ConfigAction, Endpoint};
+use super::endpoint::{
+    AdminChange, ConfigAction, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint,
+    SessionEndpoint,
+};
 use super::metrics::{self, ResponseCounts};
 use super::node::{AdminNode, NodePhase};
 use super::routes::{self, RouteMatch};
@@ -255,8 +259,102 @@ impl AdminServer {
             Endpoint::SignIn => self.sign_in(role, call),
             Endpoint::SignOut => sign_in::sign_out(call),
             Endpoint::Change(change) => self.dispatch_change(change, call).await,
-            Endpoint::Nacos(view) => api::nacos::show(node, call, view).await,
-            Endpoint::Read(handler) => handler(node, call).await,
+            Endpoint::ClientsOffQuery => Ok(api::clients::query(&**node)),
+            Endpoint::ClientsOffByZone => Ok(session_nodes::disabled_by_node(&**node, call).await),
+            Endpoint::Discovery(endpoint) => self.dispatch_discovery(endpoint, call).await,
+            Endpoint::Session(endpoint) => self.dispatch_session(endpoint, call).await,
+            Endpoint::Data(endpoint) => self.dispatch_data(endpoint, call).await,
+            Endpoint::Meta(endpoint) => self.dispatch_meta(endpoint, call).await,
+        }
+    }
+
+    async fn dispatch_discovery(
+        &self,
+        endpoint: DiscoveryEndpoint,
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
+        let node = &self.node;
+        match endpoint {
+            DiscoveryEndpoint::Servers => api::discovery::servers(&**node, call),
+            DiscoveryEndpoint::ServersJson => api::discovery::servers_json(&**node, call),
+            DiscoveryEndpoint::ServersWithWeight => {
+                api::discovery::servers_with_weight(&**node, call).await
+            }
+            DiscoveryEndpoint::ServersOfDataCenter => {
+                api::discovery::servers_of_data_center(&**node, call)
+            }
+            DiscoveryEndpoint::ServersAlive => Ok(api::discovery::alive(call)),
+            DiscoveryEndpoint::ConnectionNumber => api::discovery::connection_number(&**node).await,
+        }
+    }
+
+    async fn dispatch_session(
+        &self,
+        endpoint: SessionEndpoint,
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
+        let node = &self.node;
+        match endpoint {
+            SessionEndpoint::RegistrationsById => api::session::by_data_info_id(node, call).await,
+            SessionEndpoint::RegistrationsByConnection => {
+                api::session::by_connection(node, call).await
+            }
+            SessionEndpoint::Count => api::session::count(&**node, call).await,
+            SessionEndpoint::PushSwitch => Ok(api::session::push_switch(&**node)),
+            SessionEndpoint::Ids => api::session::data_info_ids(node).await,
+            SessionEndpoint::IdsChecksum => api::session::data_info_ids_checksum(&**node).await,
+            SessionEndpoint::IdsByCount => api::session::data_info_ids_by_count(node, call).await,
+            SessionEndpoint::Publishers => {
+                api::session::publishers_of(node, call, Reach::Cluster).await
+            }
+            SessionEndpoint::ZonePublishers => {
+                api::session::publishers_of(node, call, Reach::Zone).await
+            }
+            SessionEndpoint::ClientServices => {
+                session_nodes::services_of_clients(&**node, call).await
+            }
+            SessionEndpoint::CheckVersion => session_nodes::check_version(&**node, call).await,
+            SessionEndpoint::ServerList => api::nodes::server_list(&**node, call),
+            SessionEndpoint::Nacos(view) => api::nacos::show(node, call, view).await,
+            SessionEndpoint::Connections => api::session::connections(node).await,
+            SessionEndpoint::ConnectionDetails => {
+                api::session::connection_details(node, call).await
+            }
+        }
+    }
+
+    async fn dispatch_data(
+        &self,
+        endpoint: DataEndpoint,
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
+        let node = &self.node;
+        match endpoint {
+            DataEndpoint::Datum => api::data::datum(node, call).await,
+            DataEndpoint::StoredByConnection => api::data::by_connection(node, call).await,
+            DataEndpoint::DatumCount => api::data::count(&**node, call).await,
+            DataEndpoint::DatumSizes => api::data::sizes(&**node).await,
+            DataEndpoint::DatumSummary => api::data::summary(node).await,
+            DataEndpoint::DatumIds => api::data::data_info_ids(node).await,
+            DataEndpoint::ServerList => api::nodes::server_list_by_center(&**node, call).await,
+        }
+    }
+
+    async fn dispatch_meta(
+        &self,
+        endpoint: MetaEndpoint,
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
+        let node = &self.node;
+        match endpoint {
+            MetaEndpoint::Nodes => api::nodes::query(&**node, call).await,
+            MetaEndpoint::Peers => Ok(api::voters::peers(&**node, call).await),
+            MetaEndpoint::PushSwitch => Ok(api::switches::push_switch(&**node)),
+            MetaEndpoint::RenewSwitches => Ok(api::switches::renew_switches(&**node)),
+            MetaEndpoint::DecisionMode => api::meta::decision_mode(call),
+            MetaEndpoint::Provided => api::meta::provided(&**node, call),
+            MetaEndpoint::DataCenter => Ok(api::meta::data_center(&**node)),
+            MetaEndpoint::ShutdownQuery => Ok(api::meta::shutdown_query(&**node)),
         }
     }
 

@@ -5,7 +5,8 @@ use rollcall_base::http::reply::Produces;
 use rollcall_io::http::Urgency;
 
 use super::{Route, get};
-use crate::endpoint::{AdminChange, Endpoint, NacosMove, NacosView};
+use crate::endpoint::Endpoint::Session;
+use crate::endpoint::{AdminChange, Endpoint, NacosMove, NacosView, SessionEndpoint};
 
 pub(super) static ROUTES: &[Route] = &[
     view("/nacos/v2/core/loader/current", NacosView::Current),
@@ -78,7 +79,7 @@ pub(super) static ROUTES: &[Route] = &[
 ];
 
 const fn view(path: &'static str, view: NacosView) -> Route {
-    get(path, Produces::Json, Endpoint::Nacos(view))
+    get(path, Produces::Json, Session(SessionEndpoint::Nacos(view)))
 }
 
 const fn move_clients(method: Method, path: &'static str, which: NacosMove) -> Route {

@@ -5,47 +5,42 @@ use rollcall_base::http::reply::Produces;
 use rollcall_core::meta::Switch;
 
 use super::{Route, change, get, post_query, vital};
-use crate::api::session_nodes::{self, Reach};
-use crate::api::{clients, data, discovery, meta, nodes, session, switches, voters};
-use crate::endpoint::{AdminChange, ClientAction, Endpoint, PersistentChange};
-
-/// An [`Endpoint::Read`] whose handler may await.
-macro_rules! read {
-    (|$node:pat_param, $call:pat_param| $response:expr) => {
-        Endpoint::Read(|$node, $call| Box::pin(async move { $response }))
-    };
-}
+use crate::endpoint::Endpoint::{Data, Discovery, Meta, Session};
+use crate::endpoint::{
+    AdminChange, ClientAction, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint,
+    PersistentChange, SessionEndpoint,
+};
 
 pub(super) static SESSION: &[Route] = &[
     vital(
         "/api/servers/query",
         Produces::Text,
-        read!(|node, call| discovery::servers(&**node, call)),
+        Discovery(DiscoveryEndpoint::Servers),
     ),
     vital(
         "/api/servers/query.json",
         Produces::Json,
-        read!(|node, call| discovery::servers_json(&**node, call)),
+        Discovery(DiscoveryEndpoint::ServersJson),
     ),
     vital(
         "/api/servers/queryWithWeight",
         Produces::Text,
-        read!(|node, call| discovery::servers_with_weight(&**node, call).await),
+        Discovery(DiscoveryEndpoint::ServersWithWeight),
     ),
     vital(
         "/api/servers/dataCenter",
         Produces::Json,
-        read!(|node, call| discovery::servers_of_data_center(&**node, call)),
+        Discovery(DiscoveryEndpoint::ServersOfDataCenter),
     ),
     vital(
         "/api/servers/alive",
         Produces::Anything,
-        read!(|_, call| Ok(discovery::alive(call))),
+        Discovery(DiscoveryEndpoint::ServersAlive),
     ),
     vital(
         "/api/servers/connectionNum",
         Produces::Text,
-        read!(|node, _| discovery::connection_number(&**node).await),
+        Discovery(DiscoveryEndpoint::ConnectionNumber),
     ),
     change(
         Method::POST,
@@ -79,7 +74,7 @@ pub(super) static SESSION: &[Route] = &[
     ),
     post_query(
         "/api/clientManager/zone/queryClientOff",
-        read!(|node, call| Ok(session_nodes::disabled_by_node(&**node, call).await)),
+        Endpoint::ClientsOffByZone,
     ),
     change(
         Method::POST,
@@ -104,76 +99,76 @@ pub(super) static SESSION: &[Route] = &[
     get(
         "/api/clientManager/persistence/checkVersion",
         Produces::Json,
-        read!(|node, call| session_nodes::check_version(&**node, call).await),
+        Session(SessionEndpoint::CheckVersion),
     ),
     get(
         "/api/clientManager/persistence/query",
         Produces::Json,
-        read!(|node, _| Ok(clients::query(&**node))),
+        Endpoint::ClientsOffQuery,
     ),
     get(
         "/digest/data/count",
         Produces::Either,
-        read!(|node, call| session::count(&**node, call).await),
+        Session(SessionEndpoint::Count),
     ),
     get(
         "/digest/data/queryPublisher",
         Produces::Json,
-        read!(|node, call| session::publishers_of(node, call, Reach::Cluster).await),
+        Session(SessionEndpoint::Publishers),
     ),
     get(
         "/digest/data/zone/queryPublisher",
         Produces::Json,
-        read!(|node, call| session::publishers_of(node, call, Reach::Zone).await),
+        Session(SessionEndpoint::ZonePublishers),
     ),
     get(
         "/digest/data/queryDetail",
         Produces::Json,
-        read!(|node, call| session_nodes::services_of_clients(&**node, call).await),
+        Session(SessionEndpoint::ClientServices),
     ),
     get(
         "/digest/pushSwitch",
         Produces::Json,
-        read!(|node, _| Ok(session::push_switch(&**node))),
+        Session(SessionEndpoint::PushSwitch),
     ),
     get(
         "/digest/getDataInfoIdList",
         Produces::Json,
-        read!(|node, _| session::data_info_ids(node).await),
+        Session(SessionEndpoint::Ids),
     ),
     get(
         "/digest/checkSumDataInfoIdList",
         Produces::Json,
-        read!(|node, _| session::data_info_ids_checksum(&**node).await),
+        Session(SessionEndpoint::IdsChecksum),
     ),
     get(
         "/digest/{type}/getDataInfoIdListGroupByCount",
         Produces::Json,
-        read!(|node, call| session::data_info_ids_by_count(node, call).await),
+        Session(SessionEndpoint::IdsByCount),
     ),
     get(
         "/digest/{type}/data/query",
         Produces::Json,
-        read!(|node, call| session::by_data_info_id(node, call).await),
+        Session(SessionEndpoint::RegistrationsById),
     ),
     post_query(
         "/digest/{type}/connect/query",
-        read!(|node, call| session::by_connection(node, call).await),
+        Session(SessionEndpoint::RegistrationsByConnection),
     ),
     get(
         "/digest/{type}/serverList/query",
         Produces::Json,
-        read!(|node, call| nodes::server_list(&**node, call)),
+        Session(SessionEndpoint::ServerList),
     ),
     get(
         "/connections/query",
         Produces::Json,
-        read!(|node, _| session::connections(node).await),
+        Session(SessionEndpoint::Connections),
     ),
     get(
         "/connections/details",
         Produces::Json,
-        read!(|node, call| session::connection_details(node, call).await),
+        Session(SessionEndpoint::ConnectionDetails),
     ),
 ];
 
@@ -181,36 +176,36 @@ pub(super) static DATA: &[Route] = &[
     get(
         "/digest/datum/query",
         Produces::Json,
-        read!(|node, call| data::datum(node, call).await),
+        Data(DataEndpoint::Datum),
     ),
     post_query(
         "/digest/connect/query",
-        read!(|node, call| data::by_connection(node, call).await),
+        Data(DataEndpoint::StoredByConnection),
     ),
     get(
         "/digest/datum/count",
         Produces::Either,
-        read!(|node, call| data::count(&**node, call).await),
+        Data(DataEndpoint::DatumCount),
     ),
     get(
         "/digest/datum/getDataInfoIdList",
         Produces::Json,
-        read!(|node, _| data::data_info_ids(node).await),
+        Data(DataEndpoint::DatumIds),
     ),
     get(
         "/digest/{type}/serverList/query",
         Produces::Json,
-        read!(|node, call| nodes::server_list_by_center(&**node, call).await),
+        Data(DataEndpoint::ServerList),
     ),
     get(
         "/datum/api/getDatumSizes",
         Produces::Json,
-        read!(|node, _| data::sizes(&**node).await),
+        Data(DataEndpoint::DatumSizes),
     ),
     get(
         "/datum/api/summary/query",
         Produces::Json,
-        read!(|node, _| data::summary(node).await),
+        Data(DataEndpoint::DatumSummary),
     ),
 ];
 
@@ -220,12 +215,12 @@ pub(super) static META: &[Route] = &[
     get(
         "/digest/{type}/node/query",
         Produces::Json,
-        read!(|node, call| nodes::query(&**node, call).await),
+        Meta(MetaEndpoint::Nodes),
     ),
     get(
         "/manage/queryPeer",
         Produces::Json,
-        read!(|node, call| Ok(voters::peers(&**node, call).await)),
+        Meta(MetaEndpoint::Peers),
     ),
     change(Method::POST, "/manage/changePeer", AdminChange::SetPeers),
     change(Method::POST, "/manage/resetPeer", AdminChange::ResetPeers),
@@ -233,7 +228,7 @@ pub(super) static META: &[Route] = &[
     get(
         "/digest/pushSwitch",
         Produces::Json,
-        read!(|node, _| Ok(switches::push_switch(&**node))),
+        Meta(MetaEndpoint::PushSwitch),
     ),
     // "open" turns on the switch that stops pushes.
     change(
@@ -254,7 +249,7 @@ pub(super) static META: &[Route] = &[
     get(
         "/renewSwitch/get",
         Produces::Json,
-        read!(|node, _| Ok(switches::renew_switches(&**node))),
+        Meta(MetaEndpoint::RenewSwitches),
     ),
     change(
         Method::GET,
@@ -286,14 +281,14 @@ pub(super) static META: &[Route] = &[
         "/renewSwitch/data/disable",
         AdminChange::SetSwitches(&[Switch::DatumExpire], false),
     ),
-    post_query("/decisionMode", read!(|_, call| meta::decision_mode(call))),
+    post_query("/decisionMode", Meta(MetaEndpoint::DecisionMode)),
     change(Method::POST, "/blacklist/update", AdminChange::Blacklist),
     change(Method::POST, "/persistentData/put", AdminChange::Put),
     change(Method::POST, "/persistentData/remove", AdminChange::Remove),
     get(
         "/persistentData/query",
         Produces::Json,
-        read!(|node, call| meta::provided(&**node, call)),
+        Meta(MetaEndpoint::Provided),
     ),
     change(
         Method::POST,
@@ -318,17 +313,17 @@ pub(super) static META: &[Route] = &[
     get(
         "/api/clientManager/query",
         Produces::Json,
-        read!(|node, _| Ok(clients::query(&**node))),
+        Endpoint::ClientsOffQuery,
     ),
     get(
         "/datacenter/query",
         Produces::Json,
-        read!(|node, _| Ok(meta::data_center(&**node))),
+        Meta(MetaEndpoint::DataCenter),
     ),
     change(Method::POST, "/shutdown/update", AdminChange::Shutdown),
     get(
         "/shutdown/query",
         Produces::Json,
-        read!(|node, _| Ok(meta::shutdown_query(&**node))),
+        Meta(MetaEndpoint::ShutdownQuery),
     ),
 ];
