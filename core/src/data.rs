@@ -49,7 +49,8 @@ use crate::support::budget::MemoryBudget;
 use crate::support::tables::Seed;
 
 use capacity::ShardCapacity;
-use datum::{Datum, ListChange};
+use claims::ListChange;
+use datum::Datum;
 pub use event::Event;
 use interests::InterestHandler;
 use journal::replay::ReplayedService;

@@ -43,6 +43,7 @@ pub use settings::NetOptions;
 pub use transport::TransportErrors;
 
 use crate::buffer_budget::BufferAccount;
+pub use crate::probe::TransportKind;
 use crate::wake_handle::WakeHandle;
 use accepting::AcceptControl;
 use connection::{ConnectionPhase, NetConnection};
@@ -57,15 +58,6 @@ use transport::{SocketKey, SocketTransport};
 
 /// The memory of one connection, including its slot, its deadline and its transport state.
 const CONNECTION_BYTES: usize = size_of::<NetConnection>() + 64;
-
-/// How sockets are read and written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransportKind {
-    /// A private io_uring; needs Linux 6.1.
-    Ring,
-    /// Non-blocking sockets.
-    Plain,
-}
 
 /// The connections of one core. Created and used only on that core's thread.
 pub struct Net<F: Framing> {

@@ -7,9 +7,17 @@ use std::sync::OnceLock;
 use io_uring::{IoUring, Probe, opcode};
 
 use crate::locked_memory::{self, Fit, RingSizes, Shortage};
-use crate::net::TransportKind;
 use crate::runtime::RuntimeBackend;
 use crate::sys::build_ring;
+
+/// How sockets are read and written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransportKind {
+    /// A private io_uring; needs Linux 6.1.
+    Ring,
+    /// Non-blocking sockets.
+    Plain,
+}
 
 static SELECTED: OnceLock<RuntimeBackend> = OnceLock::new();
 

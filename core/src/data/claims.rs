@@ -13,6 +13,25 @@ use crate::model::publisher::{Holder, Precedence, Publisher};
 use crate::protocol::instance_text::has_unavailable;
 use crate::protocol::nacos::Instance;
 
+/// The effect of a change of claims on the list that subscribers see.
+#[derive(Debug)]
+pub(super) enum ListChange {
+    /// The list is unchanged.
+    Unchanged,
+    /// The publisher was replaced by one that looks the same, so no notice is needed.
+    HolderMoved {
+        old: Arc<Publisher>,
+        new: Arc<Publisher>,
+    },
+    /// A publisher was added or changed.
+    Put {
+        old: Option<Arc<Publisher>>,
+        new: Arc<Publisher>,
+    },
+    /// A publisher was removed.
+    Removed { old: Arc<Publisher> },
+}
+
 /// One session's registration under an id.
 #[derive(Debug)]
 pub(super) struct Claim {
@@ -205,9 +224,12 @@ impl Claims {
         Some(tombstone).filter(|_| is_forbidden)
     }
 
-    /// Removes the claims whose clients have not returned after a restart.
+    /// Removes the claims whose clients have not returned after a restart. Their earlier versions stay hidden.
     pub(super) fn end_waits(&mut self) {
-        self.0.retain(|claim| !claim.awaits_client());
+        let awaited = self.0.extract_if(.., |claim| claim.awaits_client());
+        if let Some(newest) = awaited.map(|claim| claim.publisher.precedence).max() {
+            self.apply_tombstone(newest);
+        }
     }
 
     pub(super) fn has_held(&self) -> bool {

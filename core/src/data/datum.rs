@@ -16,7 +16,7 @@ use crate::protocol::list_size::{ListMeter, ListScale};
 
 use super::Effect;
 use super::capacity::ShardCapacity;
-use super::claims::{Claim, Claims};
+use super::claims::{Claim, Claims, ListChange};
 use super::previous_processes::PredecessorIndex;
 
 /// The authoritative state of one service.
@@ -63,25 +63,6 @@ struct DatumExtras {
     held_until: Option<Instant>,
     /// An index of the awaited publishers by content.
     predecessors: Option<PredecessorIndex>,
-}
-
-/// The effect of a change of claims on the list that subscribers see.
-#[derive(Debug)]
-pub(super) enum ListChange {
-    /// The list is unchanged.
-    Unchanged,
-    /// The publisher was replaced by one that looks the same, so no notice is needed.
-    HolderMoved {
-        old: Arc<Publisher>,
-        new: Arc<Publisher>,
-    },
-    /// A publisher was added or changed.
-    Put {
-        old: Option<Arc<Publisher>>,
-        new: Arc<Publisher>,
-    },
-    /// A publisher was removed.
-    Removed { old: Arc<Publisher> },
 }
 
 impl Default for Datum {

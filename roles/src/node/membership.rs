@@ -180,11 +180,7 @@ impl ClusterSetup {
         standalone_settings: MetaState,
     ) -> io::Result<Rc<ClusterMember>> {
         let identity = self.local.identity();
-        for address in self
-            .listeners
-            .iter()
-            .filter_map(|listener| listener.local_addr().ok())
-        {
+        for address in self.listeners.iter().filter_map(|it| it.local_addr().ok()) {
             tracing::info!(target: "rollcall::cluster", protocol = "links", %address, "listening");
         }
         tracing::info!(

@@ -17,7 +17,8 @@ use crate::model::names::{DataInfoId, RegisterId};
 use crate::stats::Stats;
 
 use crate::data::ShardWriter;
-use crate::data::datum::{Datum, ListChange};
+use crate::data::claims::ListChange;
+use crate::data::datum::Datum;
 use crate::data::topology::Topology;
 
 /// The holds of one shard.

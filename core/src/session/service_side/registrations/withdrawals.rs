@@ -31,7 +31,13 @@ impl SessionRegistrations {
             self.remove_claim(connect_id, service, id, cause.into(), actions);
             return;
         }
-        self.end_graces(&service, &id, None, actions);
+        let through = self.ledger.find(&service, &id).and_then(|registration| {
+            let own = registration
+                .claims()
+                .find(|it| it.holder.connect_id == connect_id);
+            own.map(|it| it.precedence)
+        });
+        self.end_graces(&service, &id, through, actions);
         let own = self.remove_claim(
             connect_id,
             service.clone(),
