@@ -279,7 +279,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             .is_some_and(|it| it.kind.notices_close())
     }
 
-    /// The name of a connection, as its client is told. It is empty for an unknown one.
+    /// The name of a connection, as sent to its client. It is empty for an unknown one.
     pub fn name_of(&self, id: ConnectId) -> &str {
         self.connections.get(id).map_or("", |it| &it.name)
     }
