@@ -127,3 +127,13 @@ fn a_disputed_lease_is_settled_at_its_next_home() {
 fn a_handover_that_is_resent_ends_no_grace_period() {
     seeds_hold(&[200_174, 302_546]);
 }
+
+#[test]
+fn a_change_that_its_home_has_missed_or_reordered_is_registered_again() {
+    seeds_hold(&[9_193, 11_184]);
+}
+
+#[test]
+fn an_unready_node_holds_no_client_until_its_lease_expires() {
+    seeds_hold(&[11_600]);
+}

@@ -441,6 +441,11 @@ fn a_power_loss_of_any_nodes_shortens_no_list() {
 }
 
 #[test]
+fn the_wait_for_an_absent_replica_does_not_restart_when_the_owner_returns() {
+    assert_eq!(owners::run_power_losses(14_850, None), Ok(()));
+}
+
+#[test]
 fn a_power_loss_shortens_lists_if_unsynced_journals_are_discarded() {
     let seeds = (0..).filter(|&seed| owners::is_fit_for_power_losses(Scenario::of(seed)));
     let run = |seed| owners::run_power_losses(seed, Some(OmittedRule::UnsyncedJournalsCount));

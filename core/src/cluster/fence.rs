@@ -136,6 +136,9 @@ impl Fence<'_> {
     }
 
     fn check_seal(&self, row: &SlotRow, from: NodeId, message: &PeerMessage) -> FenceVerdict {
+        if row.awaits_sessions() && message.epoch == row.epoch {
+            return self.check_from_replica(row, from, message);
+        }
         self.accept_if(
             self.is_from_previous_owner(row, from, message),
             row,

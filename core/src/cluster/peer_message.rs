@@ -81,6 +81,9 @@ pub enum PeerPayload {
     ReplicaGap(ReplicationGap),
     /// Previous owner to new owner, in a planned move: nothing follows this position. Resent after
     /// a disconnect.
+    ///
+    /// In a recovery, and with the new owner's epoch: the wait for previous replicas has timed out.
+    /// If lost, the new owner waits for its own timeout.
     Sealed {
         /// The final position.
         position: Position,

@@ -145,6 +145,17 @@ impl Homes {
         peers.map(|it| it.node)
     }
 
+    /// The reachable nodes that `later` lacks in the same incarnation, except those that were stopping.
+    pub(crate) fn lost_in<'a>(&'a self, later: &'a Self) -> impl Iterator<Item = NodeId> + 'a {
+        let is_lost = |it: &&HomeCandidate| {
+            let mut reachable = later.nodes.iter().filter(|it| !it.is_unreachable);
+            !it.is_stopping
+                && !it.is_unreachable
+                && !reachable.any(|now| (now.node, now.incarnation) == (it.node, it.incarnation))
+        };
+        self.nodes.iter().filter(is_lost).map(|it| it.node)
+    }
+
     /// Whether a session node has a link protocol without lease messages.
     pub fn has_older_nodes(&self) -> bool {
         self.nodes.iter().any(|it| it.is_older)

@@ -12,9 +12,11 @@
 //! - A node that publishes a lease whose home is elsewhere offers it to the home, and withdraws its
 //!   own registration only when the home has published it after the offer. Both have one id, so
 //!   lists do not change.
+//! - Heartbeats do not repeat a Nacos instance. A home that may have missed a change of one asks
+//!   the client to register again.
 //! - Every second renewal has the session check that the lease is listed.
 //! - The home offers a lease that is renewed rarely to the next node in the order. That node keeps
-//!   a copy, and publishes it when the home leaves the cluster.
+//!   a copy, and publishes it when the home leaves the cluster. A registration waits for its copy.
 //! - A deregistration goes to all nodes, because any of them may hold the lease. They remember it,
 //!   and reject later offers of the ended lease. It is also repeated to a node that has just left.
 
@@ -40,7 +42,7 @@ use super::{Caller, Refusal, RefusalKind};
 use calls::{Call, Calls};
 use lease::SharedState;
 use message::{CallId, LeaseWrite};
-use table::LeaseTable;
+use table::{LeaseTable, OutgoingOffer};
 
 pub use event::{LeaseEffect, LeaseEvent, PublishError};
 pub use key::{LeaseClient, LeaseKey};
@@ -231,7 +233,8 @@ impl Leases {
         out: &mut Effects,
     ) {
         let from = self.homes().me();
-        let timeout = if to == from.node {
+        // An unready node must not hold a client while its lease runs out on the other nodes.
+        let timeout = if to == from.node && !self.table.is_moving(now) {
             limits::LEASE_LOCAL_TIMEOUT
         } else {
             limits::NACOS_FORWARD_TIMEOUT
@@ -296,7 +299,15 @@ impl Leases {
             (Call::End { ticket, .. }, LeaseContent::Written(reply)) => {
                 self.on_end_settled(ticket, reply == LeaseReply::Ended, out);
             }
-            (Call::Offer { key, state }, LeaseContent::Offered(outcome)) => {
+            (
+                Call::Offer {
+                    key,
+                    state,
+                    response,
+                },
+                LeaseContent::Offered(outcome),
+            ) => {
+                out.extend(response);
                 self.table.on_offered(now, &key, state, outcome, out);
             }
             (call, _) => self.on_unanswered(now, call, out),
@@ -321,7 +332,7 @@ impl Leases {
         match call {
             Call::Forwarded { ticket, write } => self.serve_here(now, ticket, write, out),
             Call::Local { ticket } => {
-                let reason = "the core that holds this registration did not respond; retry";
+                let reason = "the registration was not confirmed in time; retry";
                 let refusal = Refusal::new(RefusalKind::Unavailable, reason.to_owned());
                 out.push(LeaseEffect::Reply(ticket, Err(refusal)));
             }
@@ -335,11 +346,33 @@ impl Leases {
                 self.on_end_settled(ticket, true, out);
                 self.resend_end(now, node, write, resends_left, out);
             }
-            Call::Offer { key, state } => {
+            Call::Offer {
+                key,
+                state,
+                response,
+            } => {
+                out.extend(response);
                 self.table
                     .on_offered(now, &key, state, OfferOutcome::Declined, out);
             }
         }
+    }
+
+    fn send_offer(&mut self, now: Instant, outgoing: OutgoingOffer, out: &mut Effects) {
+        let OutgoingOffer {
+            partner,
+            offer,
+            response,
+        } = outgoing;
+        let call = Call::Offer {
+            key: offer.key.clone(),
+            state: SharedState::new(partner, offer.stamp),
+            response,
+        };
+        if self.calls.len() >= limits::LEASE_CALLS_MAX {
+            return self.on_unanswered(now, call, out);
+        }
+        self.send(now, partner.node, call, LeaseContent::Offer(offer), out);
     }
 
     fn has_room_for_offers(&self) -> bool {
@@ -387,7 +420,9 @@ impl Machine for Leases {
             LeaseEvent::Message(message) => self.on_message(now, message, out),
             LeaseEvent::Unsent(message) => self.on_unsent(now, &message, out),
             LeaseEvent::Published(number, result) => {
-                self.table.on_published(now, number, result, out);
+                if let Some(offer) = self.table.on_published(now, number, result, out) {
+                    self.send_offer(now, offer, out);
+                }
             }
             LeaseEvent::Closed(client) => self.table.on_closed(&client),
             LeaseEvent::Homes(homes) => self.set_homes(now, homes),
@@ -418,13 +453,9 @@ impl Machine for Leases {
             } else if self.table.handle_next_due(now, out) {
                 continue;
             } else if self.has_room_for_offers()
-                && let Some((partner, offer)) = self.table.take_offer(now)
+                && let Some(offer) = self.table.take_offer(now)
             {
-                let call = Call::Offer {
-                    key: offer.key.clone(),
-                    state: SharedState::new(partner, offer.stamp),
-                };
-                self.send(now, partner.node, call, LeaseContent::Offer(offer), out);
+                self.send_offer(now, offer, out);
             } else {
                 break;
             }

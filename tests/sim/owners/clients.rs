@@ -69,6 +69,8 @@ pub(super) struct ClusterPublisher {
     pub(super) confirmed: Option<ConfirmedChange>,
     /// The connection whose registration was on disk when the last unwritten changes were lost.
     pub(super) stored_connection: Option<u64>,
+    /// The highest version of its service when that registration was confirmed.
+    pub(super) stored_above: i64,
 }
 
 /// A subscriber of all services.
@@ -124,6 +126,7 @@ impl ClusterPublisher {
             answered_version: 0,
             confirmed: None,
             stored_connection: None,
+            stored_above: 0,
         }
     }
 

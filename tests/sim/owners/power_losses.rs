@@ -10,7 +10,7 @@ use rollcall_core::support::tables::Seed;
 
 use super::TICK;
 use super::clients::ClusterPublisher;
-use super::invariants::PushedList;
+use super::invariants::VersionedList;
 use super::nodes::{CLIENTS, ClusterWorld, node_index};
 use super::omissions::OmittedRule;
 use super::scenario::Scenario;
@@ -90,6 +90,9 @@ impl ClusterWorld {
         }
         let publishers = self.clients.iter().flat_map(|it| &it.publishers);
         let stored: Vec<_> = publishers.map(|it| self.stored_connection(it)).collect();
+        for publisher in self.clients.iter_mut().flat_map(|it| &mut it.publishers) {
+            publisher.stored_above = publisher.confirmed.map_or(0, |it| it.above);
+        }
         self.forget_history();
         let publishers = self.clients.iter_mut().flat_map(|it| &mut it.publishers);
         for (publisher, connection) in publishers.zip(stored) {
@@ -112,13 +115,20 @@ impl ClusterWorld {
         is_stored.then_some(connection)
     }
 
-    /// Checks that a list of any version has the live publishers that the disks had.
-    pub(super) fn check_durable(&self, service: usize, list: &PushedList) -> Result<(), String> {
+    /// Checks that a list of any version has the live publishers that the disks had. The last node
+    /// standing cannot read those disks, so a list that `is_cached` there may predate a registration.
+    pub(super) fn check_durable(
+        &self,
+        service: usize,
+        pushed: &VersionedList,
+        is_cached: bool,
+    ) -> Result<(), String> {
         for client in &self.clients {
             let ended = Some(client.closed_through.max(client.stranded_through));
             for one in client.publishers.iter().filter(|it| it.service == service) {
                 let is_live = one.is_registered && one.stored_connection > ended;
-                if is_live && !list.contains_key(&one.id) {
+                let is_later = is_cached && one.stored_above >= pushed.version;
+                if is_live && !is_later && !pushed.list.contains_key(&one.id) {
                     return Err(format!("{} is missing, although it was on disk", one.id));
                 }
             }

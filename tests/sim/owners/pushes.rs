@@ -117,11 +117,8 @@ impl ClusterWorld {
         if pushed.is_degraded() {
             return Ok(());
         }
-        // The last node has read no disk. It repeats the last list that reached it.
         let is_last = wire.is_some_and(|it| self.outage.is_at(it.node, OutageKind::LostMajority));
-        if !is_last || self.outage.second.has_struck {
-            self.check_durable(service, &pushed.list)?;
-        }
+        self.check_durable(service, pushed, is_last && !self.outage.second.has_struck)?;
         self.check_owners_list(subscriber, service, pushed)
     }
 

@@ -1,7 +1,7 @@
 //! The cluster state of a shard: the slot table, and which of this core's slots the node owns or
 //! replicates. A single node has none of it.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::cluster::exchange::ToSession;
@@ -74,6 +74,9 @@ pub(in crate::data) struct ShardCluster {
     pub(super) released: BTreeSet<Slot>,
     /// Slots whose takeover waits for sessions to resync.
     pub(super) resyncing: BTreeSet<Slot>,
+    /// The slots that went to a returned node while this one waited for their previous replicas, and
+    /// when each wait would have timed out.
+    pub(super) interrupted_waits: BTreeMap<Slot, Instant>,
     /// Sessions and slots whose last digest did not match the stored claims.
     pub(super) mismatched: BTreeSet<(NodeId, Slot)>,
     /// The lists that need a new version if this node takes them over.
@@ -130,6 +133,7 @@ impl ShardCluster {
             replicated_early: BTreeSet::new(),
             released: BTreeSet::new(),
             resyncing: BTreeSet::new(),
+            interrupted_waits: BTreeMap::new(),
             mismatched: BTreeSet::new(),
             outdated: OutdatedLists::default(),
             unrecovered: None,
@@ -188,7 +192,8 @@ impl ShardCluster {
             OwnerPhase::Following { .. } | OwnerPhase::Complete => None,
         });
         let (graces, snapshots) = (retention.cluster_timeout(), self.backlog.next_timeout());
-        let timeouts = retries.chain(graces).chain(snapshots);
+        let waits = self.interrupted_waits.values().copied();
+        let timeouts = retries.chain(waits).chain(graces).chain(snapshots);
         let timeouts = timeouts.chain(self.losses.next_timeout());
         timeouts.chain(self.memory.next_timeout()).min()
     }

@@ -38,6 +38,8 @@ impl OwnCopy {
 #[derive(Debug)]
 pub(super) struct PreviousReplicaQuery {
     deadline: Instant,
+    /// The wait of an earlier owner has timed out, so only nodes that are up are awaited.
+    is_overdue: bool,
     awaited: Vec<NodeId>,
     queried: Vec<NodeId>,
     responded: Vec<NodeId>,
@@ -52,6 +54,7 @@ impl PreviousReplicaQuery {
             } else {
                 now + limits::PREVIOUS_REPLICA_TIMEOUT
             },
+            is_overdue: false,
             awaited: Vec::new(),
             queried: Vec::new(),
             responded: Vec::new(),
@@ -71,7 +74,17 @@ impl PreviousReplicaQuery {
 
     /// Whether all have responded, or the wait has timed out.
     pub(super) fn is_finished(&self, now: Instant) -> bool {
-        self.awaited.is_empty() || self.deadline <= now
+        let is_given_up = |node| self.is_overdue && !self.queried.contains(node);
+        self.awaited.iter().all(is_given_up) || self.deadline <= now
+    }
+
+    /// When the wait times out, unless it is finished.
+    pub(super) fn pending_deadline(&self, now: Instant) -> Option<Instant> {
+        (!self.is_finished(now)).then_some(self.deadline)
+    }
+
+    pub(super) fn stop_waiting_for_absent_nodes(&mut self) {
+        self.is_overdue = true;
     }
 
     /// The nodes that are up and have not been queried yet. Marks them as queried.

@@ -107,6 +107,9 @@ impl<'a> TakeoverHandler<'a> {
         if owned_epoch.is_some_and(|epoch| !is_owner || epoch != row.epoch) {
             self.give_up(now, slot, out);
         }
+        if is_owner || !row.awaits_sessions() {
+            self.cluster.interrupted_waits.remove(&slot);
+        }
         let roles = self.cluster.roles_mut(slot);
         roles
             .handover
@@ -194,6 +197,8 @@ impl<'a> TakeoverHandler<'a> {
         let Some(owned) = roles.owned.take() else {
             return;
         };
+        let deadline = owned.previous_replicas.pending_deadline(now.monotonic);
+        let deadline = deadline.filter(|_| owned.is_resyncing());
         let has_snapshot = owned
             .streams
             .active()
@@ -209,6 +214,10 @@ impl<'a> TakeoverHandler<'a> {
                 streams: owned.streams,
             })
         });
+        // The link to a node that has just returned may not be up yet.
+        let earliest = now.monotonic + limits::LINK_SUSPECT_AFTER;
+        let wait = deadline.map(|at| (slot, at.max(earliest)));
+        self.cluster.interrupted_waits.extend(wait);
         self.state.outbox.discard_slot(slot, &self.cluster.table);
         for data_info_id in self.state.datums.ids_in_slot(slot) {
             if let Some(datum) = self.state.datums.get_mut(&data_info_id) {
@@ -223,7 +232,7 @@ impl<'a> TakeoverHandler<'a> {
         }
     }
 
-    /// The previous owner reports the position at which its stream ends.
+    /// A previous owner reports the position at which its stream ends, or the end of its wait.
     pub(super) fn on_sealed(
         &mut self,
         now: Now,
@@ -231,11 +240,15 @@ impl<'a> TakeoverHandler<'a> {
         position: Position,
         out: &mut Vec<Effect>,
     ) {
-        if let Some(owned) = self.cluster.owned_mut(slot)
-            && let OwnerPhase::Following { sealed } = &mut owned.phase
-        {
+        let Some(owned) = self.cluster.owned_mut(slot) else {
+            return;
+        };
+        if let OwnerPhase::Following { sealed } = &mut owned.phase {
             *sealed = Some(position);
             self.complete_if_handed_over(now, slot, out);
+        } else {
+            owned.previous_replicas.stop_waiting_for_absent_nodes();
+            self.complete_if_resynced(now, slot, out);
         }
     }
 
@@ -395,8 +408,21 @@ impl<'a> TakeoverHandler<'a> {
         }
     }
 
+    /// Keeps the wait for a node that stays down from starting again at each node that returns.
+    fn end_interrupted_waits(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let waits = &mut self.cluster.interrupted_waits;
+        for (slot, _) in Vec::from_iter(waits.extract_if(.., |_, at| *at <= now.monotonic)) {
+            let (row, position) = (self.cluster.table.row(slot), Position::default());
+            let content = PeerPayload::Sealed { position };
+            out.push(self.cluster.to_peer(row.owner, slot, row.epoch, content));
+        }
+    }
+
     /// Completes the takeovers that may stop waiting for sessions and previous replicas.
     pub(super) fn on_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
+        if !self.cluster.interrupted_waits.is_empty() {
+            self.end_interrupted_waits(now, out);
+        }
         let cluster = &mut *self.cluster;
         let (mut timed_out, mut retried) = (Vec::new(), Vec::new());
         for slot in cluster.resyncing.clone() {

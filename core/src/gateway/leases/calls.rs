@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::machine::Instant;
 use crate::model::names::NodeId;
 
+use super::event::LeaseEffect;
 use super::key::LeaseKey;
 use super::lease::SharedState;
 use super::message::LeaseWrite;
@@ -25,7 +26,12 @@ pub(super) enum Call {
         resends_left: u32,
     },
     /// An offer of this state of a lease.
-    Offer { key: LeaseKey, state: SharedState },
+    Offer {
+        key: LeaseKey,
+        state: SharedState,
+        /// The response to a registration, which waits for its copy.
+        response: Option<LeaseEffect>,
+    },
 }
 
 #[derive(Debug)]

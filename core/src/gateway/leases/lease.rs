@@ -136,6 +136,13 @@ impl Lease {
         }
     }
 
+    /// Has the next heartbeat ask for the instance again. The renewals of a provider repeat its text.
+    pub(super) fn doubt(&mut self) {
+        if self.terms.unhealthy_after.is_some() {
+            self.dispute.get_or_insert_default();
+        }
+    }
+
     /// Whether a heartbeat should lead to a new registration, to settle a dispute. `described` is the
     /// instance of a full heartbeat, which may omit fields.
     pub(super) fn needs_registration(&mut self, described: Option<&LeaseTerms>) -> bool {
@@ -221,6 +228,11 @@ impl Lease {
         // A registration that may yet be refused is not passed on.
         let can_offer = !self.sharing.is_in_flight && !self.is_awaited;
         (is_needed && can_offer).then_some(self.sharing.retry_at)
+    }
+
+    /// Whether the home has yet to offer this state to the node that keeps the copy.
+    pub(super) fn lacks_copy(&self) -> bool {
+        self.placement.is_home && self.offer_at().is_some()
     }
 
     /// Adopts an offered state if it is the later one. `sender` is set if the offer came from the

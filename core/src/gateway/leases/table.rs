@@ -1,6 +1,6 @@
 //! The life of the leases that one core holds: registration, renewal, expiry and handover.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::gateway::{Caller, Refusal, RefusalKind};
 use crate::history::Cause;
 use crate::limits;
 use crate::machine::Instant;
-use crate::model::names::DataInfoId;
+use crate::model::names::{DataInfoId, NodeId};
 
 use super::ended::EndedLeases;
 use super::event::{LeaseEffect, PublishError};
@@ -33,6 +33,8 @@ pub(super) struct LeaseTable {
     stalled_at: Instant,
     /// When a node to which renewals may have gone was last lost. It can be this one.
     peer_lost_at: Instant,
+    /// The latest nodes that were lost and have not returned.
+    lost_nodes: VecDeque<NodeId>,
     /// Until when the node refuses renewals, to make its clients move.
     moving_until: Instant,
     /// Until when a node that is cut off answers the registration of a known lease as a renewal.
@@ -52,6 +54,14 @@ struct PendingPublish {
     cause: Cause,
 }
 
+#[derive(Debug)]
+pub(super) struct OutgoingOffer {
+    pub(super) partner: HomeCandidate,
+    pub(super) offer: LeaseOffer,
+    /// The response to a registration, to be sent when the offer is answered or has timed out.
+    pub(super) response: Option<LeaseEffect>,
+}
+
 impl LeaseTable {
     pub(super) fn new(homes: Homes) -> Self {
         Self {
@@ -62,6 +72,7 @@ impl LeaseTable {
             last_number: 0,
             stalled_at: Instant::default(),
             peer_lost_at: Instant::default(),
+            lost_nodes: VecDeque::new(),
             moving_until: Instant::default(),
             sending_on_until: Instant::default(),
             is_stopping: false,
@@ -86,11 +97,12 @@ impl LeaseTable {
         if has_lost_peer || has_rejoined {
             self.peer_lost_at = now;
         }
+        // A client may have changed its instance at a node that could not reach this one.
+        let may_lack_changes = self.track_lost_nodes(&homes) || has_rejoined;
         self.store.update_all(|key, lease| {
             let placement = homes.place(&key.client.subject);
-            // The client may have changed its instance at another node meanwhile.
-            if has_rejoined && placement.is_home {
-                lease.dispute.get_or_insert_default();
+            if may_lack_changes {
+                lease.doubt();
             }
             if std::mem::replace(&mut lease.placement, placement) != placement {
                 // A partner that was out of reach may have seen a deregistration.
@@ -99,6 +111,25 @@ impl LeaseTable {
             }
         });
         self.homes = homes;
+    }
+
+    /// Returns true if a node is lost, or a lost one has returned.
+    fn track_lost_nodes(&mut self, homes: &Homes) -> bool {
+        let (me, known) = (homes.me().node, self.lost_nodes.len());
+        let lost = self.homes.lost_in(homes).filter(|&it| it != me);
+        self.lost_nodes.extend(lost);
+        let all = self.lost_nodes.len();
+        self.lost_nodes
+            .retain(|&node| homes.peers().all(|it| it != node));
+        let absent = self.lost_nodes.len();
+        self.lost_nodes
+            .drain(..absent.saturating_sub(limits::LEASE_LOST_NODES_MAX));
+        all > known || absent < all
+    }
+
+    /// Whether the node asks its clients to move.
+    pub(super) fn is_moving(&self, now: Instant) -> bool {
+        now < self.moving_until
     }
 
     pub(super) fn on_stall(&mut self, now: Instant) {
@@ -242,7 +273,7 @@ impl LeaseTable {
         out: &mut Effects,
     ) -> LeaseReply {
         // A client that registers here now would not be listed on the other nodes.
-        let is_in_touch = self.delay.is_zero() && now >= self.moving_until;
+        let is_in_touch = self.delay.is_zero() && !self.is_moving(now);
         let (mut shortest_ms, mut is_disputed) = (u32::MAX, false);
         let keys = self.resolve(write, in_any_cluster);
         for key in &keys {
@@ -332,16 +363,15 @@ impl LeaseTable {
         self.publishing.insert(number, pending);
     }
 
+    /// Returns the offer of a copy if the response to the registration has to wait for it.
     pub(super) fn on_published(
         &mut self,
         now: Instant,
         number: u64,
         result: Result<(), PublishError>,
         out: &mut Effects,
-    ) {
-        let Some(mut pending) = self.publishing.remove(&number) else {
-            return;
-        };
+    ) -> Option<OutgoingOffer> {
+        let mut pending = self.publishing.remove(&number)?;
         let lease = self.store.get(&pending.key);
         let is_latest = lease.is_some_and(|it| it.publication == Publication::Pending(number));
         // A request that a later one has overtaken still waits for its own success.
@@ -351,7 +381,8 @@ impl LeaseTable {
             Ok(()) => (Some(Publication::Confirmed), Ok(())),
             Err(PublishError::Superseded(_)) if needs_retry && !pending.is_retry => {
                 pending.is_retry = true;
-                return self.start_publish(pending, out);
+                self.start_publish(pending, out);
+                return None;
             }
             // The session keeps it, so it must expire like any other.
             Err(PublishError::Unconfirmed(why)) => (Some(Publication::Unconfirmed), Err(why)),
@@ -367,12 +398,19 @@ impl LeaseTable {
             })),
             None => self.remove(&pending.key, Cause::Refused, out),
         }
-        if let Some((call, reply)) = pending.waiting {
-            if is_latest && result.is_ok() {
-                self.end_other_clusters(&pending.key, out);
+        let (call, reply) = pending.waiting?;
+        let is_registered = is_latest && result.is_ok();
+        let response = Some(self.respond(call, result.map(|()| reply)));
+        if is_registered {
+            self.end_other_clusters(&pending.key, out);
+            if self.store.get(&pending.key).is_some_and(Lease::lacks_copy)
+                && let Some(offer) = self.start_offer(now, &pending.key)
+            {
+                return Some(OutgoingOffer { response, ..offer });
             }
-            out.push(self.respond(call, result.map(|()| reply)));
         }
+        out.extend(response);
+        None
     }
 
     /// As in Nacos, an address has one instance of a service, and a registration can move it to
@@ -471,23 +509,31 @@ impl LeaseTable {
     }
 
     /// Takes the next lease that is due to be passed to its partner node.
-    pub(super) fn take_offer(&mut self, now: Instant) -> Option<(HomeCandidate, LeaseOffer)> {
+    pub(super) fn take_offer(&mut self, now: Instant) -> Option<OutgoingOffer> {
         let (_, key) = self
             .store
             .next_offer()
             .filter(|(at, _)| *at <= now)?
             .clone();
+        self.start_offer(now, &key)
+    }
+
+    fn start_offer(&mut self, now: Instant, key: &Arc<LeaseKey>) -> Option<OutgoingOffer> {
         let stalled_at = self.stalled_at;
-        self.store.update(&key, |lease| {
+        self.store.update(key, |lease| {
             lease.sharing.is_in_flight = true;
             let offer = LeaseOffer {
-                key: LeaseKey::clone(&key),
+                key: LeaseKey::clone(key),
                 holder: lease.holder.clone(),
                 terms: lease.offered_terms(),
                 stamp: lease.stamp,
                 silence: now.since(lease.renewed_at.max(stalled_at)),
             };
-            Some((lease.placement.partner?, offer))
+            Some(OutgoingOffer {
+                partner: lease.placement.partner?,
+                offer,
+                response: None,
+            })
         })?
     }
 
@@ -517,6 +563,10 @@ impl LeaseTable {
         let must_publish = self.store.update(&key, |lease| {
             let sender = placement.partner.filter(|it| it.node == call.from.node);
             let is_unproven = is_home && lease.on_offer_to_home(now);
+            // A request that the sender had forwarded in vain may have arrived after a later one.
+            if is_home {
+                lease.doubt();
+            }
             lease.merge(now, offer, sender) || is_unproven
         });
         if must_publish == Some(true) {

@@ -335,12 +335,6 @@ impl ClusterWorld {
         }
         let is_removed = self.fleet.checks.is_removed_in_history.get(&app);
         match (provider.intent, SDKS[app]) {
-            // A node that could not reach the home may have taken the update, and then failed. Heartbeats do not repeat it.
-            (Intent::Registered, Sdk::Java1)
-                if !self.scenario.is_drill && self.exited_at > provider.changed_at =>
-            {
-                shown.is_some()
-            }
             (Intent::Registered, _) => {
                 shown == Some(provider.revision)
                     && (is_removed == Some(&false) || !self.scenario.is_drill)

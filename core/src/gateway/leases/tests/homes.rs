@@ -380,3 +380,49 @@ fn a_home_that_has_rejoined_asks_for_an_instance_again_unless_that_would_change_
         assert_eq!(cluster.send(1, beat(ADDRESS, is_full)), RENEWED);
     }
 }
+
+#[test]
+fn a_home_asks_for_an_instance_again_when_a_node_is_lost_and_when_it_returns() {
+    for (is_stopping, reply) in [(false, LeaseReply::Unknown), (true, RENEWED)] {
+        let mut cluster = TestCluster::new(3);
+        cluster.send(1, register(ADDRESS));
+        let home = cluster.holder();
+        let other = NodeId(other_than(home));
+        for member in &mut cluster.members {
+            member.is_stopping = is_stopping && member.node == other;
+        }
+        cluster.announce_members();
+
+        for change in [TestCluster::kill, TestCluster::start] {
+            change(&mut cluster, other);
+
+            assert_eq!(cluster.send(home.0, beat(ADDRESS, LIGHT)), reply);
+            assert_eq!(cluster.texts(), [ADDRESS]);
+            cluster.send(home.0, register(ADDRESS));
+            assert_eq!(cluster.send(home.0, beat(ADDRESS, LIGHT)), RENEWED);
+        }
+    }
+}
+
+#[test]
+fn a_node_that_sends_its_clients_away_fails_an_unconfirmed_request_early() {
+    let mut cluster = TestCluster::new(1);
+    cluster.unanswered = Some(Vec::new());
+    cluster.broadcast(|_| LeaseEvent::AskedToMove);
+
+    assert!(cluster.request(1, &caller(None), put("one", 15)).is_none());
+    cluster.wait(1_000);
+
+    assert!(matches!(cluster.reply, Some(Err(it)) if it.kind == RefusalKind::Unavailable));
+}
+
+#[test]
+fn a_provider_outlives_a_home_that_dies_right_after_its_response() {
+    let mut cluster = TestCluster::new(3);
+    cluster.send(1, put("one", 300));
+
+    cluster.kill(cluster.holder());
+    cluster.wait(100);
+
+    assert_eq!(cluster.texts(), ["one"]);
+}
