@@ -137,3 +137,15 @@ fn a_change_that_its_home_has_missed_or_reordered_is_registered_again() {
 fn an_unready_node_holds_no_client_until_its_lease_expires() {
     seeds_hold(&[11_600]);
 }
+
+#[test]
+fn a_provider_outlasts_a_lost_renewal_and_a_deregistration_that_only_its_copy_remembers() {
+    seeds_hold(&[4_227, 4_670]);
+}
+
+#[test]
+fn a_deregistration_in_the_middle_of_a_failover_is_final() {
+    for seed in [37, 112, 124, 145] {
+        assert_eq!(owners::run_drills(seed, None), Ok(()));
+    }
+}

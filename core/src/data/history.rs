@@ -110,9 +110,12 @@ impl ShardHistory {
         let Some(id) = new.or(old).map(|it| &it.register_id) else {
             return;
         };
+        // A hint may be for a later change, because it does not wait for a newer slot table.
+        if old.zip(new).is_some_and(|(a, b)| a.looks_the_same_as(b)) {
+            return;
+        }
         let hinted = self.take_cause(now, HintKind::Replicated, service, id);
-        let is_unchanged = old.zip(new).is_some_and(|(a, b)| a.looks_the_same_as(b));
-        let Some(recorder) = self.recorder.as_mut().filter(|_| !is_unchanged) else {
+        let Some(recorder) = &mut self.recorder else {
             return;
         };
         // A slow link can merge changes, so that a hint arrives after its own.

@@ -362,8 +362,27 @@ impl<'a> Replicator<'a> {
             .retention
             .on_table(now.monotonic, &previous, &cluster.table, &mut state.datums);
         self.apply_table(now, Some(&previous), out);
+        self.end_deregistered_claims(now);
         for (node, message) in std::mem::take(&mut self.cluster.deferred) {
             self.on_peer_message(now, node, message, out);
+        }
+    }
+
+    /// Gives no grace period to what was deregistered between the loss of a session and its removal.
+    fn end_deregistered_claims(&mut self, now: Now) {
+        let table = Arc::clone(&self.cluster.table);
+        for claim in self
+            .state
+            .retention
+            .deregistered
+            .take_lost(now.monotonic, &table)
+        {
+            if self
+                .cluster
+                .is_complete_owner(table.slot_of(&claim.service))
+            {
+                claim.end(&mut self.writer(), now);
+            }
         }
     }
 

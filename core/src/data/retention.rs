@@ -22,6 +22,7 @@ use super::capacity::ShardCapacity;
 use super::datum::Datum;
 use super::journal::Journal;
 use super::store::DatumStore;
+use deregistration::DeregisteredClaims;
 use graces::{GraceGroup, GraceLengths, GracePeriods};
 use restart_grace::RestartGrace;
 use withheld::WithheldLists;
@@ -35,6 +36,7 @@ pub(super) struct Retention {
     pub(super) withheld: Option<WithheldLists>,
     /// The grace periods of a cluster node.
     cluster_graces: GracePeriods,
+    pub(super) deregistered: DeregisteredClaims,
     /// How long the publishers of a session node stay listed after it is gone.
     session_grace: Duration,
     /// The length of the restart grace period.
@@ -57,6 +59,7 @@ impl Default for Retention {
             restart_grace: None,
             withheld: None,
             cluster_graces: GracePeriods::default(),
+            deregistered: DeregisteredClaims::default(),
             session_grace: limits::GRACE,
             return_grace: limits::RESTART_GRACE,
             awaited_count: 0,

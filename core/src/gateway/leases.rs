@@ -282,6 +282,12 @@ impl Leases {
 
     fn on_response(&mut self, now: Instant, call: Call, response: LeaseContent, out: &mut Effects) {
         match (call, response) {
+            (
+                Call::Forwarded { ticket, write },
+                LeaseContent::Offered(OfferOutcome::Ended(stamp)),
+            ) if stamp > write.stamp => {
+                self.on_request(now, ticket, LeaseWrite { stamp, ..write }, out);
+            }
             // The home is stopping, or has not learned of the caller's key yet.
             (Call::Forwarded { ticket, write }, LeaseContent::Refused(refusal))
                 if matches!(refusal.kind, RefusalKind::Unavailable | RefusalKind::Denied) =>
@@ -307,6 +313,9 @@ impl Leases {
                 },
                 LeaseContent::Offered(outcome),
             ) => {
+                if let (Some(_), OfferOutcome::Ended(stamp)) = (&response, outcome) {
+                    self.table.raise_above(&key, stamp);
+                }
                 out.extend(response);
                 self.table.on_offered(now, &key, state, outcome, out);
             }
@@ -322,6 +331,7 @@ impl Leases {
         if let Some(Call::End { ticket, .. }) = self.calls.get_mut(number) {
             // It is sent again at its deadline, but the client does not wait for that.
             let ticket = ticket.take();
+            out.extend(ticket.map(LeaseEffect::EndAtOwner));
             self.on_end_settled(ticket, true, out);
         } else if let Some(call) = self.calls.take(number) {
             self.on_unanswered(now, call, out);
@@ -342,6 +352,7 @@ impl Leases {
                 write,
                 resends_left,
             } => {
+                out.extend(ticket.map(LeaseEffect::EndAtOwner));
                 // A slow node may hold the lease, and will end it, so the reply is not `Unknown`.
                 self.on_end_settled(ticket, true, out);
                 self.resend_end(now, node, write, resends_left, out);

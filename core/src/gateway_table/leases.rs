@@ -20,7 +20,7 @@ use crate::model::names::{ConnectId, NodeCore};
 use crate::session::RefusalReason;
 use crate::session::request::ClientRequest;
 
-use super::requests::{Outcome, Pending, closed};
+use super::requests::{Outcome, Pending, Submitted, closed};
 use super::{ClientKind, GatewayHost, GatewayTable, LeaseRoute, Reply};
 
 /// The lease machine, and the state around it.
@@ -164,6 +164,13 @@ impl<H: GatewayHost> GatewayTable<H> {
                         .filter(|_| cause == Cause::Deregistered)
                         .or(deregistration);
                 }
+                LeaseEffect::EndAtOwner(ticket) => {
+                    if let Some(call) = self.leases.calls.get_mut(ticket as usize)
+                        && let (grant, Some(key)) = (call.grant.clone(), call.ends.take())
+                    {
+                        self.end_lease_grace(&grant, &key);
+                    }
+                }
                 LeaseEffect::Close(client) => {
                     if let Some(id) = self.leases.connections.remove(&client) {
                         self.close(id, SocketEndedBy::Peer);
@@ -184,7 +191,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         else {
             return;
         };
-        let (has_peers, peer) = (self.homes().peers().next().is_some(), grant.caller().peer);
+        let has_peers = self.homes().peers().next().is_some();
         match (result, ends) {
             (Ok(reply @ (LeaseReply::Registered { .. } | LeaseReply::Ended)), _) if has_peers => {
                 self.note_write(grant.service().clone(), call, Reply::Lease(reply));
@@ -192,19 +199,27 @@ impl<H: GatewayHost> GatewayTable<H> {
             // The lease may have been lost with its home, and still be listed.
             (Ok(LeaseReply::Unknown), Some(key)) => {
                 let reply = Reply::Lease(LeaseReply::Unknown);
-                let Ok(id) = self.open(
-                    ClientKind::Lease(Box::new(key.client().clone())),
-                    peer,
-                    peer,
-                ) else {
-                    return self.respond(call, Ok(reply));
-                };
-                let request = self.end_grace(id, &grant, &key.register_id());
-                self.await_result(id, request, Pending::Call(call, reply));
-                self.close(id, SocketEndedBy::Peer);
+                match self.end_lease_grace(&grant, &key) {
+                    Some((id, request)) => {
+                        self.await_result(id, request, Pending::Call(call, reply))
+                    }
+                    None => self.respond(call, Ok(reply)),
+                }
             }
             (result, _) => self.respond(call, result.map(Reply::Lease)),
         }
+    }
+
+    /// Ends the grace period of a lease, on a connection that is opened for this request.
+    fn end_lease_grace(&mut self, grant: &Grant, key: &LeaseKey) -> Option<(ConnectId, Submitted)> {
+        let (kind, peer) = (
+            ClientKind::Lease(Box::new(key.client().clone())),
+            grant.caller().peer,
+        );
+        let id = self.open(kind, peer, peer).ok()?;
+        let request = self.end_grace(id, grant, &key.register_id());
+        self.close(id, SocketEndedBy::Peer);
+        Some((id, request))
     }
 
     fn send_lease(&mut self, route: LeaseRoute, message: Box<LeaseMessage>) {

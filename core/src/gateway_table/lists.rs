@@ -236,8 +236,15 @@ impl<H: GatewayHost> GatewayTable<H> {
             is_stored |= call.kind == ListCallKind::Subscribe;
             is_pushed |= is_stored || call.kind == ListCallKind::Watch;
             let result = (!list.is_empty()).then(|| Reply::List(list.clone()));
-            if let Some(call) = self.end_list_call(number).and_then(|it| it.call) {
-                self.respond(call, result.ok_or_else(too_large));
+            if let Some(ListCall {
+                call: Some(call),
+                grant,
+                format,
+                ..
+            }) = self.end_list_call(number)
+            {
+                let checked = self.check_polled_list(id, &grant, format, version);
+                self.respond(call, checked.and(result.ok_or_else(too_large)));
             }
         }
         if let Some(connection) = self.connections.get_mut(id).filter(|_| is_pushed) {

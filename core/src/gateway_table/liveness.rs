@@ -20,7 +20,7 @@ pub(super) struct NodeCondition {
     stalled_at: Option<Instant>,
     asked_to_move_at: Option<Instant>,
     /// The node is isolated, and other session nodes may be up.
-    is_cut_off: bool,
+    pub(super) is_cut_off: bool,
     pub(super) is_stopping: bool,
 }
 

@@ -329,3 +329,29 @@ fn an_idle_client_is_probed_and_closed_unless_it_answers() {
     assert_eq!(node.run(22_000), ["probe"]);
     assert_eq!(node.run(3_000), ["close Silent"]);
 }
+
+#[test]
+fn a_node_that_is_cut_off_returns_a_list_again_only_to_a_poller_that_retries() {
+    let mut node = Node::new();
+    node.provider("x");
+    let id = node.table.open(ClientKind::Poller, PEER, PEER).unwrap();
+    let is_served = |node: &mut Node, pause_ms| {
+        node.run(pause_ms);
+        node.table.poll(id, &read("a"), all(), "poll");
+        node.run(50)[0].starts_with("poll [x")
+    };
+    assert!(is_served(&mut node, 0) && is_served(&mut node, 6_000));
+
+    node.table.set_cut_off(true);
+
+    assert!(!is_served(&mut node, 6_000));
+    assert!(is_served(&mut node, 500));
+    let other = node.table.open_grpc(PEER, PEER);
+    node.table.set_instances(
+        other,
+        &grant(Permission::Publish, "a"),
+        &[instance("y")],
+        "set",
+    );
+    assert!(is_served(&mut node, 6_000), "the list has changed");
+}

@@ -239,6 +239,9 @@ impl ClusterWorld {
                 if let Some(list) = &list {
                     self.check_response(call, list);
                 }
+                if result.is_ok() {
+                    self.note_success(call);
+                }
                 match SDKS[call.app] {
                     Sdk::Java2 | Sdk::Go => self.on_grpc_response(call, result.is_ok(), list),
                     _ => self.on_http_response(ticket, call, &result, list),

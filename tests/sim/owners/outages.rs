@@ -103,6 +103,13 @@ impl ClusterWorld {
         (self.outage.stage, self.outage.until) = (stage, now + duration);
     }
 
+    /// Begins that outage at once, in a world that plans none.
+    pub(super) fn cut_off(&mut self, node: usize) {
+        let (now, kind) = (self.now.monotonic, OutageKind::CutOff);
+        (self.outage.kind, self.outage.victim) = (Some(kind), node);
+        (self.outage.until, self.outage.stage) = (now + self.begin_outage(kind), Stage::Active);
+    }
+
     fn is_quiet(&self) -> bool {
         let mut processes = self.processes.iter().flatten();
         self.is_stable()

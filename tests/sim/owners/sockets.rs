@@ -82,7 +82,8 @@ impl ClusterWorld {
         let is_preferred = only_node.is_some()
             || self.processes[node].as_ref().is_some_and(is_ready)
             || !self.processes.iter().flatten().any(is_ready);
-        if !is_preferred && (self.scenario.outage.is_some() || self.random.chance(500)) {
+        let has_outage = self.scenario.outage.is_some() || self.outage.is_active();
+        if !is_preferred && (has_outage || self.random.chance(500)) {
             return None;
         }
         let number = self.next_number();

@@ -3,14 +3,17 @@
 //! A Bolt client does that with a higher version. The other protocols have no versions, and two live
 //! clients may register the same instance, so only the claims without a connection end.
 
+use std::collections::VecDeque;
+
 use crate::cluster::exchange::{Removal, ToSession};
+use crate::cluster::slots::SlotTable;
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
 use crate::history::Cause;
 use crate::limits;
-use crate::machine::Now;
-use crate::model::names::{DataInfoId, NodeCore, RegisterId};
-use crate::model::publisher::Precedence;
+use crate::machine::{Instant, Now};
+use crate::model::names::{DataInfoId, Incarnation, NodeCore, RegisterId};
+use crate::model::publisher::{Holder, Precedence};
 
 /// A client's own removal of a claim that has no versions.
 pub(in crate::data) struct Deregistration {
@@ -52,7 +55,20 @@ impl Deregistration {
         let older = claims.filter(|it| is_unclaimed || it.precedence.timestamp <= latest);
         for (holder, precedence) in Vec::from_iter(older.map(|it| (it.holder, it.precedence))) {
             let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
+            let claim = DeregisteredClaim {
+                service: self.service.clone(),
+                id: self.id.clone(),
+                holder,
+                precedence,
+            };
             if let Some(session) = writer.topology.session_of(holder, sender) {
+                if session.node != sender.node {
+                    writer
+                        .state
+                        .retention
+                        .deregistered
+                        .push(now.monotonic, claim);
+                }
                 if !is_unclaimed && precedence > self.precedence {
                     continue;
                 }
@@ -65,19 +81,7 @@ impl Deregistration {
                     .topology
                     .route(Effect::ToSession { session, message }, out);
             } else {
-                let removal = Removal {
-                    holder,
-                    precedence,
-                    may_return: false,
-                    successor: None,
-                };
-                writer.remove(
-                    now,
-                    data_info_id,
-                    register_id,
-                    &removal,
-                    Cause::Deregistered,
-                );
+                claim.end(writer, now);
             }
         }
         // Only the owner knows that the instance is gone everywhere, so that its overrides can end.
@@ -96,5 +100,68 @@ impl Deregistration {
                 out,
             );
         }
+    }
+}
+
+/// A claim that ends with a deregistration, if it has no connection.
+#[derive(Debug)]
+pub(in crate::data) struct DeregisteredClaim {
+    pub(in crate::data) service: DataInfoId,
+    id: RegisterId,
+    holder: Holder,
+    precedence: Precedence,
+}
+
+impl DeregisteredClaim {
+    /// Removes it, unless its client has registered again. Its session is down.
+    pub(in crate::data) fn end<T: Topology>(self, writer: &mut ShardWriter<'_, T>, now: Now) {
+        let is_unchanged = writer.state.datums.get(&self.service).is_some_and(|datum| {
+            datum
+                .claims_to(&self.id)
+                .any(|it| (it.holder, it.precedence) == (self.holder, self.precedence))
+        });
+        if !is_unchanged {
+            return;
+        }
+        let removal = Removal {
+            holder: self.holder,
+            // A node that was only cut off sends the claim again when it rejoins.
+            precedence: self.precedence.lowest_superseding(),
+            may_return: false,
+            successor: None,
+        };
+        writer.remove(now, self.service, self.id, &removal, Cause::Deregistered);
+    }
+}
+
+/// The claims that were left to their sessions. A session may be down although the table still has it.
+#[derive(Debug, Default)]
+pub(in crate::data) struct DeregisteredClaims(VecDeque<(Instant, DeregisteredClaim)>);
+
+impl DeregisteredClaims {
+    fn push(&mut self, now: Instant, claim: DeregisteredClaim) {
+        self.expire(now);
+        if self.0.len() < limits::DEREGISTERED_CLAIMS_MAX {
+            self.0
+                .push_back((now + limits::DEREGISTERED_CLAIM_TIME, claim));
+        }
+    }
+
+    fn expire(&mut self, now: Instant) {
+        while self.0.pop_front_if(|(until, _)| *until <= now).is_some() {}
+    }
+
+    /// Takes those whose sessions are not in `table`.
+    pub(in crate::data) fn take_lost(
+        &mut self,
+        now: Instant,
+        table: &SlotTable,
+    ) -> impl Iterator<Item = DeregisteredClaim> + use<> {
+        self.expire(now);
+        let is_up =
+            |holder: Holder| table.session(holder.node) == Some(Incarnation(holder.incarnation));
+        let lost: VecDeque<_>;
+        (self.0, lost) = self.0.drain(..).partition(|(_, it)| is_up(it.holder));
+        lost.into_iter().map(|(_, claim)| claim)
     }
 }

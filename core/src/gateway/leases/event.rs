@@ -94,6 +94,8 @@ pub enum LeaseEffect {
         /// Why it ends.
         cause: Cause,
     },
+    /// Pass the deregistration with this ticket to the owner, because a node that may publish the lease is silent.
+    EndAtOwner(u64),
     /// Close the connection of a client that has no published lease left.
     Close(LeaseClient),
 }

@@ -126,12 +126,14 @@ impl Lease {
         (self.is_overdue, self.is_extended) = (false, false);
     }
 
-    /// Restarts the timers of a healthy Nacos instance, whose client waits long for a node that has failed.
-    /// A node that keeps failing must not keep a dead instance listed.
+    /// Restarts the timers of a healthy lease, whose renewal may have gone to a node that has failed. A
+    /// provider gets at most a grace period. A node that keeps failing must not keep a dead client listed.
     pub(super) fn extend_once(&mut self, from: Instant) {
-        let may_extend =
-            self.terms.unhealthy_after.is_some() && !self.is_overdue && !self.is_extended;
-        if may_extend && from > self.renewed_at {
+        let from = match self.terms.unhealthy_after {
+            Some(_) => from,
+            None => from - self.terms.removed_after.saturating_sub(limits::GRACE),
+        };
+        if !self.is_overdue && !self.is_extended && from > self.renewed_at {
             (self.renewed_at, self.is_extended) = (from, true);
         }
     }
@@ -230,9 +232,9 @@ impl Lease {
         (is_needed && can_offer).then_some(self.sharing.retry_at)
     }
 
-    /// Whether the home has yet to offer this state to the node that keeps the copy.
+    /// Whether the home has yet to offer this lease to the node that keeps the copy.
     pub(super) fn lacks_copy(&self) -> bool {
-        self.placement.is_home && self.offer_at().is_some()
+        self.placement.is_home && self.sharing.shared.is_none() && self.offer_at().is_some()
     }
 
     /// Adopts an offered state if it is the later one. `sender` is set if the offer came from the

@@ -38,7 +38,7 @@ pub enum LeaseContent {
     Refused(Refusal),
     /// A lease for its home, or for the node that keeps its copy.
     Offer(LeaseOffer),
-    /// The response to an `Offer`.
+    /// The response to an `Offer`, or to a `Write` that is older than a deregistration.
     Offered(OfferOutcome),
 }
 

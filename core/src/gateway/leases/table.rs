@@ -189,7 +189,7 @@ impl LeaseTable {
         LeaseEffect::respond(self.homes.me().node, call, content)
     }
 
-    /// Returns `None` if the response waits for the session.
+    /// Returns `None` if the response waits for the session, or is not for the client.
     fn put(
         &mut self,
         now: Instant,
@@ -214,6 +214,16 @@ impl LeaseTable {
         let highest = self.store.highest_stamp_in_any_cluster(key.clone());
         let stamp = write.stamp.max(highest);
         let ended = existing.is_none().then(|| self.ended.stamp_of(&key));
+        // A fault may have delayed it. If only the clocks differ, its sender still waits, and repeats it.
+        let me = self.homes.me().node;
+        if let Some(stamp) = ended
+            .flatten()
+            .filter(|&it| it > write.stamp && call.from.node != me)
+        {
+            let outcome = LeaseContent::Offered(OfferOutcome::Ended(stamp));
+            out.push(LeaseEffect::respond(me, call, outcome));
+            return None;
+        }
         let placement = self.homes.place(&key.client.subject);
         let key = self.store.find_or_insert(key, || Lease {
             stamp: ended.flatten().unwrap_or(0),
@@ -577,6 +587,15 @@ impl LeaseTable {
             OfferOutcome::Published
         } else {
             OfferOutcome::Stored
+        }
+    }
+
+    /// Orders a registration whose client still waits after a deregistration that only the partner remembers.
+    pub(super) fn raise_above(&mut self, key: &LeaseKey, ended: u64) {
+        if let Some(key) = self.store.find(key) {
+            self.store.update(&key, |lease| {
+                lease.stamp = lease.stamp.max(ended.saturating_add(1))
+            });
         }
     }
 

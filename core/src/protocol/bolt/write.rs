@@ -68,6 +68,8 @@ impl<'a> Head<'a> {
 
     /// Writes everything before the content. The content is whatever is appended to `out` until the
     /// frame is finished.
+    // Callers pass constants, which remove most of its branches.
+    #[inline(always)]
     pub fn begin(&self, out: &mut Vec<u8>) -> Begun {
         let start = out.len();
         match self.protocol {

@@ -24,7 +24,7 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::meta::Switch;
 use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
-use crate::model::publisher::Publisher;
+use crate::model::publisher::{Precedence, Publisher};
 use crate::model::tombstones::Tombstones;
 use crate::model::version::DatumVersion;
 use crate::session::context::SessionContext;
@@ -239,8 +239,11 @@ impl SessionClusterHandler<'_> {
             let removed = &mut self.cluster.removed;
             // A resent removal may take out the target of a later one. It uses the higher precedence
             // of the two, so that no older registration can come back in between.
-            removal.precedence =
-                removed.insert(self.now, data_info_id, register_id, removal.precedence);
+            let highest = removed.insert(self.now, data_info_id, register_id, removal.precedence);
+            // That value has a meaning of its own for the owner.
+            if removal.precedence != Precedence::UNCLAIMED {
+                removal.precedence = highest;
+            }
         }
         match &message {
             ToData::Interest { data_info_id, have } if !self.may_ask(data_info_id, *have) => return,

@@ -3,6 +3,7 @@
 //! - Each call gets one response, about its own service.
 //! - No list drops a living instance, and no config listener goes back.
 //! - A query includes the change that its node has just acknowledged.
+//! - After a single fault, a deregistered instance leaves with the failover, and does not return.
 //! - Soon after a change or a fault, every cache is right, and every lease has one publisher.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,8 +37,10 @@ pub(super) struct FleetChecks {
     /// When there last was any fault, also of a single link or disk.
     disturbed_at: Instant,
     due_at: Instant,
-    /// Whether each application's last entry in the history is a removal.
-    is_removed_in_history: BTreeMap<usize, bool>,
+    /// The node that the last fault of a drill has hit.
+    pub(super) drilled_node: Option<usize>,
+    /// The version of each application's latest entry in the history, and whether it is a removal.
+    latest_in_history: BTreeMap<usize, (Option<i64>, bool)>,
 }
 
 impl ClusterWorld {
@@ -123,6 +126,39 @@ impl ClusterWorld {
         }
     }
 
+    fn is_spared_by_drill(&self, node: usize) -> bool {
+        self.fleet.checks.drilled_node.is_some_and(|it| it != node)
+    }
+
+    pub(super) fn note_success(&mut self, call: OpenCall) {
+        let is_healthy = self.is_spared_by_drill(call.target.node);
+        let provider = &mut self.fleet.apps[call.app].provider;
+        if !matches!(call.kind, CallKind::Write(_) | CallKind::Heartbeat) {
+            return;
+        }
+        // No other node knows what a node accepts while it is cut off.
+        provider.is_split |= self.outage.alone_since(call.target.node).is_some();
+        let is_end = call.kind == CallKind::Write(provider.revision) && !provider.is_wanted();
+        if is_end && is_healthy && !provider.is_split {
+            provider.ended_at.get_or_insert(self.now.monotonic);
+        }
+    }
+
+    fn check_ended(&mut self, list: &InstanceList) {
+        for &app in list.instances.keys() {
+            let provider = &self.fleet.apps[app].provider;
+            if provider
+                .ended_at
+                .is_some_and(|at| self.now.monotonic.since(at) > 2 * SETTLE_TIME)
+            {
+                self.report(format!(
+                    "a deregistered {:?} instance is listed: {provider:?} in {list:?}",
+                    SDKS[app]
+                ));
+            }
+        }
+    }
+
     /// Whether the last fault of a drill was the end of a process, and all nodes know of it.
     fn has_failed_over(&self) -> bool {
         let is_ready = |it: &SimProcess| {
@@ -140,6 +176,9 @@ impl ClusterWorld {
         let process = self.processes[from.node].as_ref();
         if list.version.is_degraded() || process.is_none_or(|it| it.cluster != self.meta.cluster) {
             return;
+        }
+        if self.is_spared_by_drill(from.node) {
+            self.check_ended(list);
         }
         let newest = &mut self.fleet.apps[app].consumer.newest[list.service];
         if newest.as_ref().is_some_and(|it| it.version >= list.version) {
@@ -200,10 +239,8 @@ impl ClusterWorld {
                 &self.fleet.apps[app].provider,
                 entry.change == Change::Removed,
             );
-            self.fleet
-                .checks
-                .is_removed_in_history
-                .insert(app, is_removal);
+            let latest = self.fleet.checks.latest_in_history.entry(app).or_default();
+            *latest = (entry.version, is_removal).max(*latest);
             let is_possible = match entry.cause {
                 Cause::Deregistered => provider.has_deregistered,
                 // During a handover, the home's removal may arrive before that of the other node.
@@ -333,7 +370,12 @@ impl ClusterWorld {
                 || SDKS[app] == Sdk::V1(90);
             return shown.is_some() || !provider.is_wanted() || may_be_missing;
         }
-        let is_removed = self.fleet.checks.is_removed_in_history.get(&app);
+        let is_removed = self
+            .fleet
+            .checks
+            .latest_in_history
+            .get(&app)
+            .map(|it| &it.1);
         match (provider.intent, SDKS[app]) {
             (Intent::Registered, _) => {
                 shown == Some(provider.revision)

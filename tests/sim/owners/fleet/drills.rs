@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use rollcall_core::support::tables::Seed;
 
+use super::provider::Intent;
+use super::{FIRST_STEADY, OVERRIDDEN};
 use crate::owners::TICK;
 use crate::owners::network::Traffic;
 use crate::owners::nodes::ClusterWorld;
@@ -30,7 +32,12 @@ pub(crate) fn run_drills(seed: u64, omitted: Option<OmittedRule>) -> Result<(), 
             world.inject_one_fault();
         }
         let end = world.now.monotonic + FAULT_INTERVAL / if round == 0 { 5 } else { 1 };
+        let window_ms = [2_000, 10_000][world.random.index(2)];
+        let mut stops_at = Some(world.now.monotonic + world.fleet.delay(window_ms));
         while world.now.monotonic < end {
+            if stops_at.take_if(|at| *at <= world.now.monotonic).is_some() {
+                world.deregister_all();
+            }
             world.act_in_fleet(25);
             world.tick(TICK * 2)?;
         }
@@ -41,8 +48,23 @@ pub(crate) fn run_drills(seed: u64, omitted: Option<OmittedRule>) -> Result<(), 
 }
 
 impl ClusterWorld {
+    /// Stops the applications that may stop, in the middle of a failover.
+    fn deregister_all(&mut self) {
+        for app in OVERRIDDEN + 1..FIRST_STEADY {
+            let provider = &mut self.fleet.apps[app].provider;
+            if provider.is_wanted() && provider.is_written {
+                provider.change(self.now.monotonic, Intent::Deregistered);
+                self.log(|| format!("a{app} wants {:?}", self.fleet.apps[app].provider));
+            }
+        }
+    }
+
     fn inject_one_fault(&mut self) {
         let node = self.random.index(self.processes.len());
+        self.fleet.checks.drilled_node = Some(node);
+        for app in &mut self.fleet.apps {
+            app.provider.is_split = false;
+        }
         let back_at = self.now.monotonic + self.fleet.delay(40_000);
         match self.random.below(8) {
             0 => self.crash(node).is_host_up = true,
@@ -54,6 +76,7 @@ impl ClusterWorld {
             2 => self.begin_stop(node, Duration::from_secs(3)),
             3 => self.freeze(node, 5_000),
             4 => self.block(node, (node + 1) % self.processes.len(), 5_000),
+            5 => self.cut_off(node),
             _ => self.cut_off_briefly(node),
         }
     }

@@ -27,7 +27,7 @@ use rollcall_core::support::tables::Seed;
 
 use super::lists::InstanceList;
 use super::settings::{config_name, config_of};
-use super::{CallKind, Delivery, Target};
+use super::{CallKind, Delivery, SDKS, Sdk, Target};
 use crate::owners::NEVER;
 use crate::owners::nodes::ClusterWorld;
 use crate::owners::omissions::OmittedRule;
@@ -331,6 +331,9 @@ impl ClusterWorld {
         core: CoreId,
         input: GatewayInput,
     ) {
+        if let GatewayInput::Lease(event) = &input {
+            self.log(|| format!("n{} {core:?} leases receive {event:?}", node + 1));
+        }
         let (now, target) = (self.now.monotonic, self.target_at(node, core));
         let worker = self.processes[node].as_mut().expect("it runs").worker(core);
         let (engine, gateway) = (
@@ -567,15 +570,20 @@ impl ClusterWorld {
             } = self.gateway(node, core);
             let delivery = match effect {
                 GatewayEffect::Respond(ticket, result) => {
-                    let sent_on = table.refuse_if_moving().and(table.refuse_if_cut_off());
-                    let is_heartbeat = self
-                        .fleet
-                        .calls
-                        .get(&ticket)
-                        .is_some_and(|it| it.kind == CallKind::Heartbeat);
+                    let (moving, cut_off) = (table.refuse_if_moving(), table.refuse_if_cut_off());
+                    let call = self.fleet.calls.get(&ticket);
+                    let is_nacos = call.is_some_and(|it| SDKS[it.app] == Sdk::Java1);
+                    let is_heartbeat = call.is_some_and(|it| it.kind == CallKind::Heartbeat);
                     let is_renewal = matches!(result, Ok(Reply::Lease(LeaseReply::Renewed { .. })));
-                    let result = if is_heartbeat || is_renewal {
-                        sent_on.and(result)
+                    // As the HTTP handlers do.
+                    let is_repeated = if is_nacos { is_heartbeat } else { is_renewal };
+                    let result = if is_repeated {
+                        moving.and(result)
+                    } else {
+                        result
+                    };
+                    let result = if is_renewal {
+                        cut_off.and(result)
                     } else {
                         result
                     };

@@ -29,6 +29,10 @@ pub(super) struct Provider {
     pub(super) is_written: bool,
     pub(super) is_offline: bool,
     pub(super) has_deregistered: bool,
+    /// When a healthy node confirmed its deregistration, in a drill.
+    pub(super) ended_at: Option<Instant>,
+    /// It has written to a node that was cut off by the last fault of a drill.
+    pub(super) is_split: bool,
     /// Until then, no design could keep it listed.
     pub(super) excused_until: Instant,
 }
@@ -46,12 +50,15 @@ impl Provider {
             is_written: false,
             is_offline: false,
             has_deregistered: false,
+            ended_at: None,
+            is_split: false,
             excused_until: Instant::default(),
         }
     }
 
     pub(super) fn change(&mut self, now: Instant, intent: Intent) {
         self.revision += 1;
+        self.ended_at = None;
         if self.intent != Intent::Registered {
             self.wanted_from = self.revision;
         }

@@ -168,6 +168,7 @@ impl TestCluster {
                     assert!(self.published.remove(&(key, at.node)).is_some());
                     self.removals.push(cause);
                 }
+                LeaseEffect::EndAtOwner(_) => {}
                 LeaseEffect::Close(client) => assert!(self.connections.remove(&(at, client))),
             }
         }
