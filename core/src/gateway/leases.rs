@@ -134,6 +134,9 @@ impl Leases {
         let home = home.map_or(homes.me().node, |it| it.node);
         let (waiting, reply) = (nodes.len(), LeaseReply::Unknown);
         self.endings.insert(ticket, Ending { waiting, reply });
+        if self.absent.values().any(|&until| now < until) {
+            out.push(LeaseEffect::EndAtOwner(ticket));
+        }
         for node in nodes {
             let write = LeaseWrite {
                 is_for_home: node == home,

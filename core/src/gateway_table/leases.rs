@@ -165,8 +165,8 @@ impl<H: GatewayHost> GatewayTable<H> {
                         .or(deregistration);
                 }
                 LeaseEffect::EndAtOwner(ticket) => {
-                    if let Some(call) = self.leases.calls.get_mut(ticket as usize)
-                        && let (grant, Some(key)) = (call.grant.clone(), call.ends.take())
+                    if let Some(call) = self.leases.calls.get(ticket as usize)
+                        && let (grant, Some(key)) = (call.grant.clone(), call.ends.clone())
                     {
                         self.end_lease_grace(&grant, &key);
                     }
@@ -193,6 +193,11 @@ impl<H: GatewayHost> GatewayTable<H> {
         };
         let has_peers = self.homes().peers().next().is_some();
         match (result, ends) {
+            // It counts here, and the client repeats it at a node that reaches the others.
+            (Ok(_), Some(key)) if self.condition.is_cut_off => {
+                self.end_lease_grace(&grant, &key);
+                self.respond(call, self.refuse_if_cut_off().map(|()| Reply::Done));
+            }
             (Ok(reply @ (LeaseReply::Registered { .. } | LeaseReply::Ended)), _) if has_peers => {
                 self.note_write(grant.service().clone(), call, Reply::Lease(reply));
             }

@@ -355,3 +355,30 @@ fn a_node_that_is_cut_off_returns_a_list_again_only_to_a_poller_that_retries() {
     );
     assert!(is_served(&mut node, 6_000), "the list has changed");
 }
+
+#[test]
+fn a_node_that_is_cut_off_ends_a_lease_and_sends_its_client_on() {
+    let mut node = Node::new();
+    let service = || read("a").service().clone();
+    let id = node.provider("y");
+    node.table.lease(
+        &caller(),
+        LeaseRequest::put_instance(service(), &instance("x")),
+        "put",
+    );
+    node.run(50);
+    node.table.set_cut_off(true);
+
+    node.table.lease(
+        &caller(),
+        LeaseRequest::end_instance(service(), &instance("x")),
+        "end",
+    );
+
+    assert_eq!(
+        node.run(50),
+        ["end: this node is not ready; use another node"]
+    );
+    node.table.query(id, &read("a"), all(), "query");
+    assert_eq!(node.run(50), ["query [y]"]);
+}

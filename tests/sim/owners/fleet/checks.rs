@@ -240,7 +240,10 @@ impl ClusterWorld {
                 entry.change == Change::Removed,
             );
             let latest = self.fleet.checks.latest_in_history.entry(app).or_default();
-            *latest = (entry.version, is_removal).max(*latest);
+            // What a node records while it is cut off may never reach the lists of the cluster.
+            if is_removal || self.outage.alone_since(node).is_none() {
+                *latest = (entry.version, is_removal).max(*latest);
+            }
             let is_possible = match entry.cause {
                 Cause::Deregistered => provider.has_deregistered,
                 // During a handover, the home's removal may arrive before that of the other node.
