@@ -130,7 +130,7 @@ fn a_handover_that_is_resent_ends_no_grace_period() {
 
 #[test]
 fn a_change_that_its_home_has_missed_or_reordered_is_registered_again() {
-    seeds_hold(&[9_193, 11_184]);
+    seeds_hold(&[9_193, 9_869, 11_184]);
 }
 
 #[test]
@@ -145,7 +145,12 @@ fn a_provider_outlasts_a_lost_renewal_and_a_deregistration_that_only_its_copy_re
 
 #[test]
 fn a_deregistration_in_the_middle_of_a_failover_is_final() {
-    for seed in [37, 112, 124, 145, 209] {
+    for seed in [37, 112, 124, 145, 209, 707, 15_655] {
         assert_eq!(owners::run_drills(seed, None), Ok(()));
     }
+}
+
+#[test]
+fn a_late_deregistration_spares_a_client_that_has_registered_again() {
+    seeds_hold(&[7_296]);
 }

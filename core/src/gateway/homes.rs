@@ -145,15 +145,15 @@ impl Homes {
         peers.map(|it| it.node)
     }
 
-    /// The reachable nodes that `later` lacks in the same incarnation, except those that were stopping.
-    pub(crate) fn lost_in<'a>(&'a self, later: &'a Self) -> impl Iterator<Item = NodeId> + 'a {
-        let is_lost = |it: &&HomeCandidate| {
-            let mut reachable = later.nodes.iter().filter(|it| !it.is_unreachable);
-            !it.is_stopping
-                && !it.is_unreachable
-                && !reachable.any(|now| (now.node, now.incarnation) == (it.node, it.incarnation))
-        };
-        self.nodes.iter().filter(is_lost).map(|it| it.node)
+    /// The reachable nodes that `other` does not reach in the same incarnation.
+    pub(crate) fn missing_in<'a>(
+        &'a self,
+        other: &'a Self,
+    ) -> impl Iterator<Item = &'a HomeCandidate> {
+        let reachable = |homes: &'a Self| homes.nodes.iter().filter(|it| !it.is_unreachable);
+        reachable(self).filter(move |one| {
+            !reachable(other).any(|it| (it.node, it.incarnation) == (one.node, one.incarnation))
+        })
     }
 
     /// Whether a session node has a link protocol without lease messages.

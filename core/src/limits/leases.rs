@@ -43,8 +43,8 @@ pub const LEASE_END_RESENDS_MAX: u32 = 30;
 /// further poll is refused.
 pub const NACOS_POLLS_FORWARDED_MAX: usize = 64 << 10;
 
-/// Maximum number of lost nodes whose return a core's leases expect. The oldest is forgotten.
-pub const LEASE_LOST_NODES_MAX: usize = 64;
+/// Maximum number of stopped nodes whose return a core's leases expect. The oldest is forgotten.
+pub const LEASE_STOPPED_NODES_MAX: usize = 64;
 /// How many heartbeats ask a client to register again when nodes may disagree about its instance.
 pub const LEASE_DISPUTE_ASKS_MAX: u8 = 3;
 /// How long a node that is cut off answers the registration of a known instance with 503, like a heartbeat. Afterwards an

@@ -248,8 +248,10 @@ impl ClusterWorld {
             Action::ProbePorts(peer) => self.probe_ports(node, peer),
             Action::SetUnreachable(peers) => self.set_unreachable(node, &peers),
             Action::MoveClients(window) => self.broadcast(node, || CoreInput::MoveClients(window)),
-            Action::Log(Notice::RemovingUnresponsive(peer) | Notice::RemovingUnreachable(peer)) => {
-                self.check_removal(&peer)
+            Action::Log(Notice::RemovingUnresponsive(peer)) => self.check_removal(&peer),
+            Action::Log(Notice::RemovingUnreachable(peer)) => {
+                self.check_removal(&peer);
+                self.forget_history_if_sacrificed(peer.id);
             }
             Action::SetCutOff(it) => self.tell_gateways(node, |_| GatewayInput::CutOff(it)),
             Action::SetBehind(it) => self.tell_gateways(node, |_| GatewayInput::Behind(it)),

@@ -100,7 +100,9 @@ impl ClusterWorld {
         }
         if fault != SecondFault::OtherFrozen {
             self.strand_clients_if_removed(node);
-            self.forget_fleet_if_only_copy(node);
+            if self.has_only_copy(self.node_ids[node]) {
+                self.forget_fleet_history();
+            }
         }
         let restarts_at = match fault {
             SecondFault::OtherFrozen => return self.freeze(node, 6_000),
@@ -135,16 +137,23 @@ impl ClusterWorld {
         }
     }
 
-    /// A slot whose only copy fails is rebuilt from the clients of the other nodes.
-    fn forget_fleet_if_only_copy(&mut self, node: usize) {
-        let is_only =
-            |row: &SlotRow| row.owner == self.node_ids[node] && row.first_replica.is_none();
-        if self
-            .meta
+    /// Whether a node owns a slot that has no replica in sync. After its loss, the slot is rebuilt from
+    /// the clients of the other nodes.
+    fn has_only_copy(&self, node: NodeId) -> bool {
+        let is_only = |row: &SlotRow| row.owner == node && row.first_replica.is_none();
+        self.meta
             .table()
             .is_some_and(|it| it.rows().any(|(_, row)| is_only(row)))
+    }
+
+    /// A second fault can leave two nodes without a link, of which each has the only copy of a slot.
+    pub(super) fn forget_history_if_sacrificed(&mut self, removed: NodeId) {
+        let mut others = self.node_ids.iter().filter(|&&it| it != removed);
+        if self.outage.second.has_struck
+            && self.has_only_copy(removed)
+            && others.any(|&it| self.has_only_copy(it))
         {
-            self.forget_fleet_history();
+            self.forget_history();
         }
     }
 

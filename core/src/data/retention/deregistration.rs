@@ -30,7 +30,9 @@ impl Deregistration {
         removal: &Removal,
         cause: Cause,
     ) -> Option<Self> {
-        (removal.holder.connect_id.is_gateway() && cause == Cause::Deregistered).then(|| Self {
+        // With a successor, the client has registered again, and may have moved since.
+        let is_final = cause == Cause::Deregistered && removal.successor.is_none();
+        (removal.holder.connect_id.is_gateway() && is_final).then(|| Self {
             service: service.clone(),
             id: id.clone(),
             precedence: removal.precedence,
@@ -125,7 +127,7 @@ impl DeregisteredClaim {
         }
         let removal = Removal {
             holder: self.holder,
-            // A node that was only cut off sends the claim again when it rejoins.
+            // A node that was only cut off sends the claim again when it rejoins, unchanged if its connection has closed.
             precedence: self.precedence.lowest_superseding(),
             may_return: false,
             successor: None,

@@ -76,6 +76,8 @@ pub(super) struct Lease {
     pub(super) terms: LeaseTerms,
     /// Orders the states of this lease across nodes. It follows the wall clocks, and never goes back.
     pub(super) stamp: u64,
+    /// The stamp of the last registration or offer. A heartbeat does not undo a deregistration.
+    pub(super) registered_stamp: u64,
     pub(super) renewed_at: Instant,
     /// The renewal is overdue, so the lease is published as unhealthy.
     pub(super) is_overdue: bool,
@@ -102,6 +104,7 @@ impl Lease {
             holder,
             terms,
             stamp: 0,
+            registered_stamp: 0,
             renewed_at: Instant::default(),
             is_overdue: false,
             is_extended: false,
@@ -253,6 +256,7 @@ impl Lease {
             self.is_overdue && !is_late,
             self.terms.text != offer.terms.text,
         );
+        self.registered_stamp = self.registered_stamp.max(offer.stamp);
         // A renewal counts whatever the clocks show.
         self.renewed_at = self.renewed_at.max(now - offer.silence);
         self.is_overdue &= is_late;

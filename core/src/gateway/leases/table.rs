@@ -33,12 +33,14 @@ pub(super) struct LeaseTable {
     stalled_at: Instant,
     /// When a node to which renewals may have gone was last lost. It can be this one.
     peer_lost_at: Instant,
-    /// The latest nodes that were lost and have not returned.
-    lost_nodes: VecDeque<NodeId>,
+    /// The latest nodes that have left in an orderly stop, and have not returned.
+    stopped_nodes: VecDeque<NodeId>,
     /// Until when the node refuses renewals, to make its clients move.
     moving_until: Instant,
     /// Until when a node that is cut off answers the registration of a known lease as a renewal.
     sending_on_until: Instant,
+    /// Until when forwarded requests may have been on their way since before a partition.
+    healing_until: Instant,
     is_stopping: bool,
     /// Added to all deadlines while renewals may go to nodes that are out of reach.
     delay: Duration,
@@ -72,7 +74,8 @@ impl LeaseTable {
             last_number: 0,
             stalled_at: Instant::default(),
             peer_lost_at: Instant::default(),
-            lost_nodes: VecDeque::new(),
+            stopped_nodes: VecDeque::new(),
+            healing_until: Instant::default(),
             moving_until: Instant::default(),
             sending_on_until: Instant::default(),
             is_stopping: false,
@@ -98,7 +101,7 @@ impl LeaseTable {
             self.peer_lost_at = now;
         }
         // A client may have changed its instance at a node that could not reach this one.
-        let may_lack_changes = self.track_lost_nodes(&homes) || has_rejoined;
+        let may_lack_changes = self.track_nodes(&homes);
         self.store.update_all(|key, lease| {
             let placement = homes.place(&key.client.subject);
             if may_lack_changes {
@@ -113,18 +116,24 @@ impl LeaseTable {
         self.homes = homes;
     }
 
-    /// Returns true if a node is lost, or a lost one has returned.
-    fn track_lost_nodes(&mut self, homes: &Homes) -> bool {
-        let (me, known) = (homes.me().node, self.lost_nodes.len());
-        let lost = self.homes.lost_in(homes).filter(|&it| it != me);
-        self.lost_nodes.extend(lost);
-        let all = self.lost_nodes.len();
-        self.lost_nodes
-            .retain(|&node| homes.peers().all(|it| it != node));
-        let absent = self.lost_nodes.len();
-        self.lost_nodes
-            .drain(..absent.saturating_sub(limits::LEASE_LOST_NODES_MAX));
-        all > known || absent < all
+    /// Returns true if a node leaves or joins other than in an orderly restart.
+    fn track_nodes(&mut self, homes: &Homes) -> bool {
+        let mut is_orderly = true;
+        for left in self.homes.missing_in(homes) {
+            is_orderly &= left.is_stopping;
+            self.stopped_nodes
+                .extend(left.is_stopping.then_some(left.node));
+        }
+        for joined in homes.missing_in(&self.homes) {
+            is_orderly &= self.stopped_nodes.contains(&joined.node);
+            self.stopped_nodes.retain(|&it| it != joined.node);
+        }
+        let excess = self
+            .stopped_nodes
+            .len()
+            .saturating_sub(limits::LEASE_STOPPED_NODES_MAX);
+        self.stopped_nodes.drain(..excess);
+        !is_orderly
     }
 
     /// Whether the node asks its clients to move.
@@ -142,6 +151,9 @@ impl LeaseTable {
 
     pub(super) fn set_cut_off(&mut self, now: Instant, is_cut_off: bool) {
         self.sending_on_until = now + limits::LEASE_SEND_ON_TIME * u32::from(is_cut_off);
+        if !is_cut_off && !self.delay.is_zero() {
+            self.healing_until = now + limits::NACOS_FORWARD_TIMEOUT;
+        }
         self.delay = limits::CUT_OFF_LEASE_DELAY * u32::from(is_cut_off);
         // The other nodes have gone down, so the clients that were sent there need time to return.
         if !is_cut_off && self.homes.has_unreachable_nodes() {
@@ -165,8 +177,8 @@ impl LeaseTable {
         let is_remote = call.from.node != self.homes.me().node;
         let result = match &write.request.action {
             LeaseAction::End => Some(Ok(self.end(&write, out))),
-            _ if self.is_stopping && is_remote => {
-                let reason = "the node is stopping".to_owned();
+            _ if is_remote && (self.is_stopping || self.is_healing(now, call.from.node)) => {
+                let reason = "the node is stopping, or was cut off".to_owned();
                 Some(Err(Refusal::new(RefusalKind::Unavailable, reason)))
             }
             LeaseAction::Put(terms) => self.put(now, call, &write, terms, out),
@@ -182,6 +194,11 @@ impl LeaseTable {
             },
         };
         out.extend(result.map(|result| self.respond(call, result)));
+    }
+
+    fn is_healing(&self, now: Instant, sender: NodeId) -> bool {
+        now < self.healing_until
+            || self.homes.is_isolated() && self.homes.peers().all(|it| it != sender)
     }
 
     fn respond(&self, call: CallId, result: Result<LeaseReply, Refusal>) -> LeaseEffect {
@@ -234,6 +251,7 @@ impl LeaseTable {
             lease.terms = terms.clone();
             lease.dispute = None;
             lease.renew(now, stamp);
+            lease.registered_stamp = lease.stamp;
         });
         let interval_ms = terms.interval_ms;
         if is_renewal {
@@ -326,16 +344,16 @@ impl LeaseTable {
     fn end(&mut self, write: &LeaseWrite, out: &mut Effects) -> LeaseReply {
         let held = self.resolve(write, false).pop();
         let held = held.or_else(|| self.resolve(write, true).pop());
-        let held = held.and_then(|key| Some((self.store.get(&key)?.stamp, key)));
-        let Some((stamp, key)) = held else {
+        let held = held.and_then(|key| Some((self.store.get(&key)?, key)));
+        let Some((lease, key)) = held else {
             let key = LeaseKey::new(&write.request, write.caller.owner_tag());
             self.ended.insert(&key, write.stamp);
             return LeaseReply::Unknown;
         };
-        if write.is_resent && stamp > write.stamp {
+        if write.is_resent && lease.registered_stamp > write.stamp {
             return LeaseReply::Unknown;
         }
-        self.ended.insert(&key, stamp.max(write.stamp));
+        self.ended.insert(&key, lease.stamp.max(write.stamp));
         self.remove(&key, Cause::Deregistered, out);
         LeaseReply::Ended
     }
@@ -594,7 +612,8 @@ impl LeaseTable {
     pub(super) fn raise_above(&mut self, key: &LeaseKey, ended: u64) {
         if let Some(key) = self.store.find(key) {
             self.store.update(&key, |lease| {
-                lease.stamp = lease.stamp.max(ended.saturating_add(1))
+                lease.stamp = lease.stamp.max(ended.saturating_add(1));
+                lease.registered_stamp = lease.stamp;
             });
         }
     }

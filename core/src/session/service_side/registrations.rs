@@ -484,7 +484,9 @@ impl SessionRegistrations {
     /// Moves all claims to a new incarnation of this session.
     pub(super) fn set_incarnation(&mut self, incarnation: u64) {
         let is_unconfirmed = |token| self.changes.contains(token);
-        self.ledger.set_incarnation(incarnation, is_unconfirmed);
+        let is_open = |connection| !self.graces.contains(connection);
+        self.ledger
+            .set_incarnation(incarnation, is_unconfirmed, is_open);
     }
 
     /// The precedence of the active claim, if the owner has confirmed it to this incarnation.

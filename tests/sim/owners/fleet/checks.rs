@@ -226,6 +226,7 @@ impl ClusterWorld {
             return;
         };
         let blocks = Vec::from_iter(history.take_blocks());
+        let is_member = self.meta.incarnation(self.node_ids[node]).is_some();
         for entry in blocks.iter().flat_map(|it| entries_in(it.records())) {
             let Some(app) = self
                 .fleet
@@ -241,7 +242,7 @@ impl ClusterWorld {
             );
             let latest = self.fleet.checks.latest_in_history.entry(app).or_default();
             // What a node records while it is cut off may never reach the lists of the cluster.
-            if is_removal || self.outage.alone_since(node).is_none() {
+            if is_member && self.outage.alone_since(node).is_none() {
                 *latest = (entry.version, is_removal).max(*latest);
             }
             let is_possible = match entry.cause {

@@ -426,9 +426,11 @@ impl ClaimLedger {
         &mut self,
         incarnation: u64,
         is_unconfirmed: impl Fn(Token) -> bool,
+        is_open: impl Fn(ConnectId) -> bool,
     ) {
         let services = self.services.values_mut();
-        services.for_each(|service| service.set_incarnation(incarnation, &is_unconfirmed));
+        services
+            .for_each(|service| service.set_incarnation(incarnation, &is_unconfirmed, &is_open));
     }
 
     /// Removes a registration with all its claims.
