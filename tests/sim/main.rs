@@ -443,6 +443,7 @@ fn a_power_loss_of_any_nodes_shortens_no_list() {
 #[test]
 fn the_wait_for_an_absent_replica_does_not_restart_when_the_owner_returns() {
     assert_eq!(owners::run_power_losses(14_850, None), Ok(()));
+    cluster_holds(&[28_801]);
 }
 
 #[test]

@@ -109,7 +109,11 @@ fn run_world(mut world: ClusterWorld) -> Result<u64, String> {
     let calm_since = world.now.monotonic;
     while world.now.monotonic < calm_since + CALM {
         let is_settled = world.now.monotonic > calm_since + SETTLING && world.is_everyone_ready();
-        world.tick(TICK * if is_settled { 10 } else { 2 })?;
+        world.tick(if is_settled {
+            world.quiet_step(TICK * 10)
+        } else {
+            TICK * 2
+        })?;
     }
     world.run_until_fleet_is_checked()?;
     world.check_quiet()?;

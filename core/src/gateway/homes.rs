@@ -156,6 +156,13 @@ impl Homes {
         })
     }
 
+    /// Whether a node is in an orderly stop.
+    pub(crate) fn is_stopping(&self, node: NodeId) -> bool {
+        self.nodes
+            .iter()
+            .any(|it| it.node == node && it.is_stopping)
+    }
+
     /// Whether a session node has a link protocol without lease messages.
     pub fn has_older_nodes(&self) -> bool {
         self.nodes.iter().any(|it| it.is_older)

@@ -239,6 +239,12 @@ impl Leases {
         // An unready node must not hold a client while its lease runs out on the other nodes.
         let timeout = if to == from.node && !self.table.is_moving(now) {
             limits::LEASE_LOCAL_TIMEOUT
+        } else if let Call::Offer {
+            response: Some(_), ..
+        } = call
+        {
+            // The node that has forwarded the registration must get the response in time.
+            limits::NACOS_FORWARD_TIMEOUT / 4
         } else {
             limits::NACOS_FORWARD_TIMEOUT
         };

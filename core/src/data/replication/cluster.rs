@@ -21,7 +21,7 @@ use super::losses::{DroppedInput, Losses};
 use super::memory::ClusterMemory;
 use super::outdated::OutdatedLists;
 use super::ownership::{OwnerPhase, Ownership, ReplicaStreams};
-use super::previous_replicas::OwnCopy;
+use super::previous_replicas::{InterruptedWait, OwnCopy};
 use super::replica::ReplicaProgress;
 use super::survivors::SurvivorReports;
 use crate::data::Effect;
@@ -74,9 +74,8 @@ pub(in crate::data) struct ShardCluster {
     pub(super) released: BTreeSet<Slot>,
     /// Slots whose takeover waits for sessions to resync.
     pub(super) resyncing: BTreeSet<Slot>,
-    /// The slots that went to a returned node while this one waited for their previous replicas, and
-    /// when each wait would have timed out.
-    pub(super) interrupted_waits: BTreeMap<Slot, Instant>,
+    /// Each stays until its slot is complete.
+    pub(super) interrupted_waits: BTreeMap<Slot, InterruptedWait>,
     /// Sessions and slots whose last digest did not match the stored claims.
     pub(super) mismatched: BTreeSet<(NodeId, Slot)>,
     /// The lists that need a new version if this node takes them over.
@@ -192,7 +191,10 @@ impl ShardCluster {
             OwnerPhase::Following { .. } | OwnerPhase::Complete => None,
         });
         let (graces, snapshots) = (retention.cluster_timeout(), self.backlog.next_timeout());
-        let waits = self.interrupted_waits.values().copied();
+        let waits = self
+            .interrupted_waits
+            .values()
+            .filter_map(|it| it.reports_at);
         let timeouts = retries.chain(waits).chain(graces).chain(snapshots);
         let timeouts = timeouts.chain(self.losses.next_timeout());
         timeouts.chain(self.memory.next_timeout()).min()

@@ -33,13 +33,21 @@ impl OwnCopy {
     }
 }
 
+/// A wait that this node gave up, because the slot went to a node that had returned.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct InterruptedWait {
+    pub(super) deadline: Instant,
+    /// When to tell the owner that the wait has timed out.
+    pub(super) reports_at: Option<Instant>,
+}
+
 /// The nodes that an owner waits for before it is complete. The wait is short, because they may
 /// never come back.
 #[derive(Debug)]
 pub(super) struct PreviousReplicaQuery {
     deadline: Instant,
-    /// The wait of an earlier owner has timed out, so only nodes that are up are awaited.
-    is_overdue: bool,
+    /// The deadline for nodes that are down. It is earlier if the wait began under another owner.
+    absent_deadline: Instant,
     awaited: Vec<NodeId>,
     queried: Vec<NodeId>,
     responded: Vec<NodeId>,
@@ -54,7 +62,7 @@ impl PreviousReplicaQuery {
             } else {
                 now + limits::PREVIOUS_REPLICA_TIMEOUT
             },
-            is_overdue: false,
+            absent_deadline: now + limits::PREVIOUS_REPLICA_TIMEOUT,
             awaited: Vec::new(),
             queried: Vec::new(),
             responded: Vec::new(),
@@ -74,17 +82,17 @@ impl PreviousReplicaQuery {
 
     /// Whether all have responded, or the wait has timed out.
     pub(super) fn is_finished(&self, now: Instant) -> bool {
-        let is_given_up = |node| self.is_overdue && !self.queried.contains(node);
+        let is_given_up = |node| self.absent_deadline <= now && !self.queried.contains(node);
         self.awaited.iter().all(is_given_up) || self.deadline <= now
     }
 
     /// When the wait times out, unless it is finished.
     pub(super) fn pending_deadline(&self, now: Instant) -> Option<Instant> {
-        (!self.is_finished(now)).then_some(self.deadline)
+        (!self.is_finished(now)).then_some(self.absent_deadline)
     }
 
-    pub(super) fn stop_waiting_for_absent_nodes(&mut self) {
-        self.is_overdue = true;
+    pub(super) fn stop_waiting_for_absent_nodes(&mut self, at: Instant) {
+        self.absent_deadline = self.absent_deadline.min(at);
     }
 
     /// The nodes that are up and have not been queried yet. Marks them as queried.

@@ -20,7 +20,7 @@ use super::digests::DigestChecker;
 use super::inheritance::VersionKeeper;
 use super::losses::DroppedInput;
 use super::ownership::{OwnerPhase, Ownership, SessionInput};
-use super::previous_replicas::OwnCopy;
+use super::previous_replicas::{InterruptedWait, OwnCopy};
 use super::reconcile::Reconciler;
 use super::replica::ReplicaProgress;
 use super::streams::StreamSender;
@@ -107,9 +107,8 @@ impl<'a> TakeoverHandler<'a> {
         if owned_epoch.is_some_and(|epoch| !is_owner || epoch != row.epoch) {
             self.give_up(now, slot, out);
         }
-        if is_owner || !row.awaits_sessions() {
-            self.cluster.interrupted_waits.remove(&slot);
-        }
+        let waits = &mut self.cluster.interrupted_waits;
+        let wait = (is_owner || !row.awaits_sessions()).then(|| waits.remove(&slot));
         let roles = self.cluster.roles_mut(slot);
         roles
             .handover
@@ -130,6 +129,11 @@ impl<'a> TakeoverHandler<'a> {
             Box::new(owned)
         });
         owned.previous_replicas.apply_row(row, owned.own_copy);
+        if let Some(InterruptedWait { deadline, .. }) = wait.flatten() {
+            owned
+                .previous_replicas
+                .stop_waiting_for_absent_nodes(deadline);
+        }
         let mut queued = VecDeque::new();
         if owned.is_following() && row.handoff_from.is_none() {
             // The previous owner failed during the handover. The sessions' resyncs are in flight
@@ -214,10 +218,15 @@ impl<'a> TakeoverHandler<'a> {
                 streams: owned.streams,
             })
         });
-        // The link to a node that has just returned may not be up yet.
-        let earliest = now.monotonic + limits::LINK_SUSPECT_AFTER;
-        let wait = deadline.map(|at| (slot, at.max(earliest)));
-        self.cluster.interrupted_waits.extend(wait);
+        if let Some(deadline) = deadline {
+            // The link to a node that has just returned may not be up yet.
+            let reports_at = Some(deadline.max(now.monotonic + limits::LINK_SUSPECT_AFTER));
+            let wait = InterruptedWait {
+                deadline,
+                reports_at,
+            };
+            self.cluster.interrupted_waits.insert(slot, wait);
+        }
         self.state.outbox.discard_slot(slot, &self.cluster.table);
         for data_info_id in self.state.datums.ids_in_slot(slot) {
             if let Some(datum) = self.state.datums.get_mut(&data_info_id) {
@@ -247,7 +256,9 @@ impl<'a> TakeoverHandler<'a> {
             *sealed = Some(position);
             self.complete_if_handed_over(now, slot, out);
         } else {
-            owned.previous_replicas.stop_waiting_for_absent_nodes();
+            owned
+                .previous_replicas
+                .stop_waiting_for_absent_nodes(now.monotonic);
             self.complete_if_resynced(now, slot, out);
         }
     }
@@ -410,8 +421,13 @@ impl<'a> TakeoverHandler<'a> {
 
     /// Keeps the wait for a node that stays down from starting again at each node that returns.
     fn end_interrupted_waits(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let waits = &mut self.cluster.interrupted_waits;
-        for (slot, _) in Vec::from_iter(waits.extract_if(.., |_, at| *at <= now.monotonic)) {
+        let waits = self.cluster.interrupted_waits.iter_mut();
+        let due = waits.filter_map(|(&slot, it)| {
+            it.reports_at
+                .take_if(|at| *at <= now.monotonic)
+                .and(Some(slot))
+        });
+        for slot in Vec::from_iter(due) {
             let (row, position) = (self.cluster.table.row(slot), Position::default());
             let content = PeerPayload::Sealed { position };
             out.push(self.cluster.to_peer(row.owner, slot, row.epoch, content));

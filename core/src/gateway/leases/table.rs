@@ -592,7 +592,7 @@ impl LeaseTable {
             let sender = placement.partner.filter(|it| it.node == call.from.node);
             let is_unproven = is_home && lease.on_offer_to_home(now);
             // A request that the sender had forwarded in vain may have arrived after a later one.
-            if is_home {
+            if is_home && !self.homes.is_stopping(call.from.node) {
                 lease.doubt();
             }
             lease.merge(now, offer, sender) || is_unproven

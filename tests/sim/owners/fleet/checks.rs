@@ -19,6 +19,7 @@ use super::http::POLL_INTERVAL;
 use super::lists::InstanceList;
 use super::provider::Intent;
 use super::{CallKind, OVERRIDDEN, OpenCall, SDKS, SERVICES, Sdk, Target};
+use crate::owners::TICK;
 use crate::owners::nodes::ClusterWorld;
 use crate::owners::processes::SimProcess;
 
@@ -289,9 +290,25 @@ impl ClusterWorld {
             if self.now.monotonic > deadline {
                 self.report("the cluster does not settle".to_owned());
             }
-            self.tick(Duration::from_millis(100))?;
+            self.tick(self.quiet_step(Duration::from_millis(100)))?;
         }
         Ok(())
+    }
+
+    /// The next step of a healthy cluster. Each message takes a step, so `long` ones alone would time out a
+    /// lease request of many hops.
+    pub(in crate::owners) fn quiet_step(&self, long: Duration) -> Duration {
+        let is_slow = |it: &OpenCall| {
+            let waited = self.now.monotonic.since(it.sent_at);
+            it.connection.is_none()
+                && (limits::NACOS_FORWARD_TIMEOUT / 2..limits::NACOS_FORWARD_TIMEOUT)
+                    .contains(&waited)
+        };
+        if self.fleet.calls.values().any(is_slow) {
+            TICK
+        } else {
+            long
+        }
     }
 
     fn check_calls(&self) -> Result<(), String> {

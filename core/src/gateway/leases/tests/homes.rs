@@ -79,7 +79,9 @@ fn a_node_that_has_just_started_does_not_extend_an_older_lease() {
         monotonic: young,
         ..cluster.now
     };
-    let machine = cluster.machines.get_mut(&me).expect("it runs");
+    let mut machine = Leases::new(now, Homes::new(me, cluster::CORES, Vec::new()));
+    let homes = cluster.machines[&me].homes().clone();
+    machine.handle(now, LeaseEvent::Homes(homes), &mut Vec::new());
     machine.handle(now, LeaseEvent::Message(offer), &mut Vec::new());
     machine.handle_timeout(now, &mut Vec::new());
 
