@@ -167,9 +167,12 @@ fn http_providers_are_sent_on_until_the_partition_ends_and_lose_nothing() {
     eventually("renewals succeed again", || {
         (renew(), beat().status) == (200, 200)
     });
-    // The instance sent no heartbeat while the cluster healed, so it may have expired.
-    assert_eq!(register().body, "ok");
-    assert_eq!(beat().json()["code"], 10_200);
+    // The instance sent no heartbeat while the cluster healed, so it may have expired. Its home
+    // asks for it again until the handover is complete.
+    eventually("the instance is known", || {
+        assert_eq!(register().body, "ok");
+        beat().json()["code"] == 10_200
+    });
 }
 
 #[test]

@@ -353,7 +353,13 @@ impl LeaseTable {
         if write.is_resent && lease.registered_stamp > write.stamp {
             return LeaseReply::Unknown;
         }
-        self.ended.insert(&key, lease.stamp.max(write.stamp));
+        // Heartbeats since the first attempt belong to a later registration at another node.
+        let stamp = if write.is_resent {
+            write.stamp
+        } else {
+            lease.stamp.max(write.stamp)
+        };
+        self.ended.insert(&key, stamp);
         self.remove(&key, Cause::Deregistered, out);
         LeaseReply::Ended
     }

@@ -428,3 +428,23 @@ fn a_provider_outlives_a_home_that_dies_right_after_its_response() {
 
     assert_eq!(cluster.texts(), ["one"]);
 }
+
+#[test]
+fn a_resent_deregistration_spares_a_later_registration_whose_heartbeat_has_reached_the_home() {
+    let mut cluster = TestCluster::new(3);
+    cluster.send(1, register(ADDRESS));
+    let home = cluster.holder();
+    cluster.unlinked = vec![home];
+    cluster.send(other_than(home), deregister(ADDRESS));
+    cluster.wait(100);
+    cluster.send(other_than(home), register(ADDRESS));
+    cluster.wait(4_000);
+    cluster.send(home.0, beat(ADDRESS, LIGHT));
+
+    cluster.unlinked.clear();
+
+    for _ in 0..80 {
+        cluster.wait(100);
+        assert!(!cluster.published.is_empty());
+    }
+}
