@@ -145,7 +145,7 @@ fn a_provider_outlasts_a_lost_renewal_and_a_deregistration_that_only_its_copy_re
 
 #[test]
 fn a_deregistration_in_the_middle_of_a_failover_is_final() {
-    for seed in [37, 112, 124, 145, 209, 707, 15_655] {
+    for seed in [6, 37, 53, 112, 124, 145, 209, 707, 15_655] {
         assert_eq!(owners::run_drills(seed, None), Ok(()));
     }
 }

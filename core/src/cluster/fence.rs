@@ -57,7 +57,13 @@ impl Fence<'_> {
             PeerPayload::ReplicaAck { .. } | PeerPayload::ReplicaGap(_) => {
                 self.check_from_replica(row, from, message)
             }
-            // They change no list.
+            // They change no list, but must not overtake the entries that a replica holds.
+            PeerPayload::Causes(_)
+                if row.owner != self.me
+                    && self.check_at_replica(row, from, message) == FenceVerdict::Held =>
+            {
+                FenceVerdict::Held
+            }
             PeerPayload::Causes(_) => FenceVerdict::Accepted,
             PeerPayload::Sealed { .. } => self.check_seal(row, from, message),
             PeerPayload::RecoveryRequest { .. } => {

@@ -110,12 +110,9 @@ impl ShardHistory {
         let Some(id) = new.or(old).map(|it| &it.register_id) else {
             return;
         };
-        // A hint may be for a later change, because it does not wait for a newer slot table.
-        if old.zip(new).is_some_and(|(a, b)| a.looks_the_same_as(b)) {
-            return;
-        }
         let hinted = self.take_cause(now, HintKind::Replicated, service, id);
-        let Some(recorder) = &mut self.recorder else {
+        let is_unchanged = old.zip(new).is_some_and(|(a, b)| a.looks_the_same_as(b));
+        let Some(recorder) = self.recorder.as_mut().filter(|_| !is_unchanged) else {
             return;
         };
         // A slow link can merge changes, so that a hint arrives after its own.

@@ -372,12 +372,18 @@ impl SessionRegistrations {
                 let refusal = RefusalReason::Superseded { by: removed };
                 actions.push(pending.refused(data_info_id, refusal));
             }
-            None if is_active => {
+            None if is_active && !self.has_moved(&data_info_id, &register_id) => {
                 self.unlisted_leases += u64::from(change.is_check);
                 self.resend_above(data_info_id, register_id, removed, actions);
             }
             None => {}
         }
+    }
+
+    /// Whether the active claim is that of a gRPC client which was sent away, and may have deregistered since.
+    fn has_moved(&self, service: &DataInfoId, id: &RegisterId) -> bool {
+        let connection = self.find(service, id).map(|it| it.holder.connect_id);
+        connection.is_some_and(|it| it.is_grpc() && self.graces.contains(it))
     }
 
     /// Resends the active claim with a precedence above the tombstone. The client was already

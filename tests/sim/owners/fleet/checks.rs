@@ -138,9 +138,17 @@ impl ClusterWorld {
             return;
         }
         // No other node knows what a node accepts while it is cut off.
-        provider.is_split |= self.outage.alone_since(call.target.node).is_some();
+        if self.outage.alone_since(call.target.node).is_some() {
+            provider.split_at = Some(self.now.monotonic);
+        } else if call.connection.is_some() && provider.is_wanted() {
+            // The removal of this registration also hides that one, if the clocks order the two.
+            let skew = Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs());
+            provider
+                .split_at
+                .take_if(|at| call.sent_at.since(*at) > skew);
+        }
         let is_end = call.kind == CallKind::Write(provider.revision) && !provider.is_wanted();
-        if is_end && is_healthy && !provider.is_split {
+        if is_end && is_healthy && provider.split_at.is_none() {
             provider.ended_at.get_or_insert(self.now.monotonic);
         }
     }

@@ -63,7 +63,7 @@ impl ClusterWorld {
         let node = self.random.index(self.processes.len());
         self.fleet.checks.drilled_node = Some(node);
         for app in &mut self.fleet.apps {
-            app.provider.is_split = false;
+            app.provider.split_at = None;
         }
         let back_at = self.now.monotonic + self.fleet.delay(40_000);
         match self.random.below(8) {

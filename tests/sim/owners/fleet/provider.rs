@@ -31,8 +31,8 @@ pub(super) struct Provider {
     pub(super) has_deregistered: bool,
     /// When a healthy node confirmed its deregistration, in a drill.
     pub(super) ended_at: Option<Instant>,
-    /// It has written to a node that was cut off by the last fault of a drill.
-    pub(super) is_split: bool,
+    /// When it last wrote to a node that was cut off by the last fault of a drill.
+    pub(super) split_at: Option<Instant>,
     /// Until then, no design could keep it listed.
     pub(super) excused_until: Instant,
 }
@@ -51,7 +51,7 @@ impl Provider {
             is_offline: false,
             has_deregistered: false,
             ended_at: None,
-            is_split: false,
+            split_at: None,
             excused_until: Instant::default(),
         }
     }
