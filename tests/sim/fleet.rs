@@ -152,5 +152,5 @@ fn a_deregistration_in_the_middle_of_a_failover_is_final() {
 
 #[test]
 fn a_late_deregistration_spares_a_client_that_has_registered_again() {
-    seeds_hold(&[7_296, 26_287]);
+    seeds_hold(&[7_296, 26_287, 42_026]);
 }

@@ -489,6 +489,8 @@ impl SessionRegistrations {
 
     /// Moves all claims to a new incarnation of this session.
     pub(super) fn set_incarnation(&mut self, incarnation: u64) {
+        // Their clients may have registered elsewhere while the cluster ran without this node.
+        self.changes.confine_unclaimed_removals();
         let is_unconfirmed = |token| self.changes.contains(token);
         let is_open = |connection| !self.graces.contains(connection);
         self.ledger

@@ -9,7 +9,7 @@ use crate::cluster::exchange::{Removal, Token};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::Publisher;
+use crate::model::publisher::{Precedence, Publisher};
 
 use crate::session::core_message::CountChange;
 
@@ -116,6 +116,17 @@ impl UnconfirmedChanges {
     pub(super) fn find(&mut self, token: Token) -> Option<&mut UnconfirmedChange> {
         let position = self.position_of(token)?;
         self.slots.get_mut(position)
+    }
+
+    /// Keeps the deregistrations that name no claim from ending those of other sessions.
+    pub(super) fn confine_unclaimed_removals(&mut self) {
+        for (_, it) in &mut self.slots {
+            if let ChangeKind::Remove(removal) = &mut it.change
+                && removal.precedence == Precedence::UNCLAIMED
+            {
+                removal.precedence = Precedence::LOWEST;
+            }
+        }
     }
 
     /// Whether the change is still unconfirmed.
