@@ -145,12 +145,34 @@ fn a_provider_outlasts_a_lost_renewal_and_a_deregistration_that_only_its_copy_re
 
 #[test]
 fn a_deregistration_in_the_middle_of_a_failover_is_final() {
-    for seed in [6, 37, 53, 112, 124, 145, 209, 707, 15_655] {
+    for seed in [6, 37, 53, 112, 124, 145, 209, 503, 707, 15_655] {
         assert_eq!(owners::run_drills(seed, None), Ok(()));
     }
 }
 
 #[test]
 fn a_late_deregistration_spares_a_client_that_has_registered_again() {
-    seeds_hold(&[7_296, 26_287, 42_026]);
+    seeds_hold(&[4_551, 7_296, 26_287, 42_026]);
+}
+
+#[test]
+fn what_registers_at_a_cut_off_node_and_deregisters_elsewhere_stays_gone() {
+    for seed in [69, 82, 202, 234, 239] {
+        assert_eq!(owners::run_drills(seed, None), Ok(()));
+    }
+}
+
+#[test]
+fn the_history_omits_the_changes_of_a_deposed_owner() {
+    assert_eq!(owners::run_drills(22_422, None), Ok(()));
+}
+
+#[test]
+fn a_half_open_connection_revives_nothing_after_the_only_copy_is_killed() {
+    seeds_hold(&[38_179]);
+}
+
+#[test]
+fn the_wait_for_an_absent_replica_does_not_restart_at_a_third_owner() {
+    seeds_hold(&[3_236]);
 }

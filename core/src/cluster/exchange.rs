@@ -180,7 +180,8 @@ pub enum ToSession {
         data_info_id: DataInfoId,
         /// The registration.
         register_id: RegisterId,
-        /// That of the session's claim at the owner. A later claim stays. It is `UNCLAIMED` if no session has one.
+        /// That of the session's claim at the owner. A later claim stays. It is `UNCLAIMED` if no session has one,
+        /// and the claim's departure if a higher version was removed.
         precedence: Precedence,
     },
     /// The response to `Version`. The list with that version may follow later.

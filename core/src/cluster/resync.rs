@@ -68,11 +68,16 @@ pub(crate) fn is_departure(removal: Precedence) -> bool {
 /// version one.
 pub(crate) fn version_floor(publisher: &Publisher) -> Option<Precedence> {
     let version = publisher.precedence.version;
-    (version > 1 && !publisher.awaits_client()).then_some(Precedence {
+    (version > 1 && !publisher.awaits_client()).then_some(floor_at(version))
+}
+
+/// Returns the departure that supersedes all versions below this one.
+pub(crate) fn floor_at(version: i64) -> Precedence {
+    Precedence {
         version,
         timestamp: DEPARTURE_TIMESTAMP,
         stamp: 0,
-    })
+    }
 }
 
 #[cfg(test)]

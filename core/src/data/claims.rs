@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::cluster::exchange::Removal;
 use crate::cluster::replication::ReplicatedClaim;
 use crate::model::publisher::{Holder, Precedence, Publisher};
-use crate::protocol::instance_text::has_unavailable;
+use crate::protocol::instance_text::{has_unavailable, is_lease};
 use crate::protocol::nacos::Instance;
 
 /// The effect of a change of claims on the list that subscribers see.
@@ -69,17 +69,11 @@ impl Claim {
     }
 
     fn is_overdue_lease(&self) -> bool {
-        let (connection, texts) = (
-            self.publisher.holder.connect_id,
-            self.publisher.boxes.texts(),
-        );
-        let mut instances = texts
-            .flatten()
-            .filter_map(|it| Instance::parse(&it.to_string_lossy()));
-        connection.is_gateway()
-            && !connection.is_grpc()
-            && has_unavailable(&self.publisher)
-            && instances.any(|it| it.ephemeral && !it.healthy)
+        let texts = self.publisher.boxes.texts().flatten();
+        let mut instances = texts.filter_map(|it| Instance::parse(&it.to_string_lossy()));
+        has_unavailable(&self.publisher)
+            && is_lease(&self.publisher)
+            && instances.any(|it| !it.healthy)
     }
 
     fn awaits_client(&self) -> bool {

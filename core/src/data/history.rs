@@ -1,5 +1,9 @@
 //! The shard's part in the history: finds the cause of each change, and records the change.
 
+mod waiting;
+
+use std::sync::Arc;
+
 use crate::cluster::replication::ReplicationEntry;
 use crate::history::{Cause, CauseHint, CauseHints, HintKind, ListEvent, Recorder};
 use crate::machine::{Instant, Now};
@@ -8,6 +12,9 @@ use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 
 use super::Data;
+use super::replication::cluster::ShardCluster;
+use super::topology::Topology;
+use waiting::WaitingChanges;
 
 impl Data {
     /// Starts to record the history of changes.
@@ -33,6 +40,7 @@ pub(super) struct ShardHistory {
     /// `None` while the history is off.
     recorder: Option<Recorder>,
     hints: CauseHints,
+    waiting: WaitingChanges,
 }
 
 impl ShardHistory {
@@ -64,20 +72,38 @@ impl ShardHistory {
         self.set(now, HintKind::Held, service, id, cause);
     }
 
-    /// Records a change that this shard made as the owner.
+    /// Records the waiting changes that have taken effect, and drops those that never will.
+    #[inline]
+    pub(super) fn release(&mut self, cluster: &ShardCluster) {
+        if let Some(recorder) = &mut self.recorder {
+            self.waiting
+                .release(recorder, |it| cluster.has_taken_effect(it));
+        }
+    }
+
+    /// Records a change that this shard made as the owner, once the first replica has it.
     #[inline(always)]
-    pub(super) fn on_change(
+    pub(super) fn on_change<T: Topology>(
         &mut self,
         now: Now,
         event: ListEvent<'_>,
-        publishers: [Option<&Publisher>; 2],
-        is_replicated: bool,
+        publishers: [Option<&Arc<Publisher>>; 2],
+        topology: &T,
     ) {
-        let ([old, new], Some(recorder)) = (publishers, &mut self.recorder) else {
+        let ([old, new], Some(recorder)) =
+            (publishers.map(|it| it.map(Arc::as_ref)), &mut self.recorder)
+        else {
             return;
         };
-        recorder.record(now, event, old, new);
-        if is_replicated && let Some(publisher) = new.or(old) {
+        match topology.unreplicated_point(event.service) {
+            Some(point) if self.waiting.has_room() => {
+                self.waiting.push(now, point, event, publishers)
+            }
+            _ => recorder.record(now, event, old, new),
+        }
+        if T::IS_CLUSTER
+            && let Some(publisher) = new.or(old)
+        {
             let cause = Some(event.cause).filter(|&it| it != Cause::Registered);
             let id = &publisher.register_id;
             self.set(now, HintKind::Replicated, event.service, id, cause);

@@ -1,13 +1,23 @@
 //! The points at which the write path of a cluster differs from that of a single node.
 
 use crate::cluster::exchange::ToSession;
+use crate::cluster::replication::StreamPoint;
 use crate::cluster::slots::Slot;
-use crate::model::names::{DataInfoId, NodeCore, NodeId, RegisterId};
+use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
 use crate::model::publisher::{Holder, Publisher};
 
 use super::Effect;
 use super::datum::Datum;
 use super::outbox::PendingInterest;
+
+/// Where a change is in the replication stream of its slot.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ChangePoint {
+    pub(super) slot: Slot,
+    pub(super) point: StreamPoint,
+    /// That of this node.
+    pub(super) incarnation: Incarnation,
+}
 
 /// What the write path needs to know about ownership and replicas.
 pub(super) trait Topology {
@@ -55,6 +65,11 @@ pub(super) trait Topology {
     /// Marks a registration, or with `None` the version of a service, for replication at the end
     /// of the turn.
     fn mark_dirty(&mut self, data_info_id: &DataInfoId, register_id: Option<&RegisterId>);
+
+    /// The point that a replica must reach for the latest change of a service to count, if there is a replica.
+    fn unreplicated_point(&self, _: &DataInfoId) -> Option<ChangePoint> {
+        None
+    }
 
     /// Queues a request until the owner is complete. Returns the request if it need not wait.
     fn defer_interest(&mut self, interest: PendingInterest) -> Option<PendingInterest>;

@@ -62,7 +62,7 @@ pub struct Leases {
     calls: Calls,
     /// The deregistrations in progress, by ticket.
     endings: BTreeMap<u64, Ending>,
-    /// The former peers that may return with their leases, and until when they are expected.
+    /// The former peers that may return with their leases, and since when they are missing.
     absent: BTreeMap<NodeId, Instant>,
 }
 
@@ -70,6 +70,8 @@ pub struct Leases {
 struct Ending {
     /// The number of nodes that have yet to respond.
     waiting: usize,
+    /// A node that may hold the lease could not be asked.
+    has_missed_node: bool,
     reply: LeaseReply,
 }
 
@@ -133,10 +135,16 @@ impl Leases {
         let home = homes.place(&write.request.subject).remote_home();
         let home = home.map_or(homes.me().node, |it| it.node);
         let (waiting, reply) = (nodes.len(), LeaseReply::Unknown);
-        self.endings.insert(ticket, Ending { waiting, reply });
-        if self.absent.values().any(|&until| now < until) {
-            out.push(LeaseEffect::EndAtOwner(ticket));
-        }
+        self.absent
+            .retain(|_, since| now.since(*since) < limits::MISSING_NODE_TTL);
+        self.endings.insert(
+            ticket,
+            Ending {
+                waiting,
+                reply,
+                has_missed_node: !self.absent.is_empty(),
+            },
+        );
         for node in nodes {
             let write = LeaseWrite {
                 is_for_home: node == home,
@@ -156,11 +164,13 @@ impl Leases {
     }
 
     fn set_homes(&mut self, now: Instant, homes: Homes) {
-        let until = now + limits::LEASE_ABSENT_NODE_TIME;
         self.absent
-            .extend(self.table.homes().peers().map(|it| (it, until)));
+            .extend(self.table.homes().peers().map(|it| (it, now)));
         self.absent
-            .retain(|&node, until| now < *until && !homes.peers().any(|it| it == node));
+            .retain(|&node, _| !homes.peers().any(|it| it == node));
+        while self.absent.len() > limits::MISSING_NODES_MAX {
+            self.absent.pop_first();
+        }
         self.table.set_homes(now, homes);
     }
 
@@ -176,7 +186,10 @@ impl Leases {
         // Resends leave room for the requests of clients.
         let has_room = self.calls.len() < limits::LEASE_CALLS_MAX / 2;
         let is_expected = self.homes().peers().any(|it| it == node)
-            || self.absent.get(&node).is_some_and(|&until| now < until);
+            || self
+                .absent
+                .get(&node)
+                .is_some_and(|&since| now.since(since) < limits::LEASE_ABSENT_NODE_TIME);
         if resends_left == 0 || !has_room || !is_expected {
             return;
         }
@@ -207,6 +220,18 @@ impl Leases {
                 out,
             );
         }
+        if let Some((node, stamp)) = self.table.copy_ahead_of(&write) {
+            self.resend_end(
+                now,
+                node,
+                LeaseWrite {
+                    stamp,
+                    ..write.clone()
+                },
+                limits::LEASE_END_RESENDS_MAX,
+                out,
+            );
+        }
         self.table.write(now, call, write, out);
     }
 
@@ -221,6 +246,10 @@ impl Leases {
         }
         ending.waiting -= 1;
         if ending.waiting == 0 {
+            // The reply `Unknown` goes to the owner in any case.
+            if ending.has_missed_node && ending.reply == LeaseReply::Ended {
+                out.push(LeaseEffect::EndAtOwner(ticket));
+            }
             out.push(LeaseEffect::Reply(ticket, Ok(ending.reply)));
             self.endings.remove(&ticket);
         }

@@ -237,14 +237,10 @@ impl<H: GatewayHost> GatewayTable<H> {
             is_pushed |= is_stored || call.kind == ListCallKind::Watch;
             let result = (!list.is_empty()).then(|| Reply::List(list.clone()));
             if let Some(ListCall {
-                call: Some(call),
-                grant,
-                format,
-                ..
+                call: Some(call), ..
             }) = self.end_list_call(number)
             {
-                let checked = self.check_polled_list(id, &grant, format, version);
-                self.respond(call, checked.and(result.ok_or_else(too_large)));
+                self.respond(call, result.ok_or_else(too_large));
             }
         }
         if let Some(connection) = self.connections.get_mut(id).filter(|_| is_pushed) {

@@ -146,9 +146,12 @@ impl<H: GatewayHost> GatewayTable<H> {
 }
 
 fn refuse_if(is_refused: bool) -> Result<(), Refusal> {
-    if is_refused {
-        let reason = "this node is not ready; use another node";
-        return Err(Refusal::new(RefusalKind::Unavailable, reason));
-    }
-    Ok(())
+    if is_refused { Err(not_ready()) } else { Ok(()) }
+}
+
+pub(super) fn not_ready() -> Refusal {
+    Refusal::new(
+        RefusalKind::Unavailable,
+        "this node is not ready; use another node",
+    )
 }

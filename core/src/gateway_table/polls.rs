@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::gateway::{Grant, ListFormat, Refusal};
+use crate::gateway::{Grant, ListFormat};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::closing::SocketEndedBy;
 use crate::model::names::{ConnectId, DataInfoId, OwnerTag, RegisterId};
-use crate::model::version::DatumVersion;
 use crate::protocol::nacos::InstanceFilter;
 
 use super::lists::ListCallKind;
+use super::liveness::not_ready;
 use super::requests::closed;
 use super::{ClientKind, GatewayHost, GatewayTable};
 
@@ -22,8 +22,27 @@ pub(super) type PolledSubscriptions =
 pub(super) struct PolledSubscription {
     name: RegisterId,
     polled_at: Instant,
-    /// The last list that was returned, and when.
-    returned: Option<(DatumVersion, Instant)>,
+    served_at: Instant,
+    /// The client has retried a refused poll here, so it reaches no other node.
+    is_stranded: bool,
+}
+
+impl PolledSubscription {
+    /// Records a further poll, and returns whether to serve it. The Java SDK picks a node for each poll, and would
+    /// take the list of a node that is cut off in place of a newer one. After an error it tries the other nodes.
+    fn admits(&mut self, now: Instant, is_cut_off: bool) -> bool {
+        let previous_at = std::mem::replace(&mut self.polled_at, now);
+        let is_retry = previous_at > self.served_at
+            && now.since(previous_at) < limits::NACOS_POLL_RETRY_WITHIN;
+        self.is_stranded = is_cut_off && (self.is_stranded || is_retry);
+        // A client that waits for silent hosts may never retry in time.
+        let is_overdue = now.since(self.served_at) >= limits::CUT_OFF_LEASE_DELAY;
+        let is_served = !is_cut_off || self.is_stranded || is_overdue;
+        if is_served {
+            self.served_at = now;
+        }
+        is_served
+    }
 }
 
 impl<H: GatewayHost> GatewayTable<H> {
@@ -46,10 +65,9 @@ impl<H: GatewayHost> GatewayTable<H> {
         if let Some(polled) = poller.polled.get_mut(&key)
             && poller.grants.subscription(&key.0, &polled.name).is_some()
         {
-            if now.since(polled.polled_at) < limits::NACOS_POLL_RETRY_WITHIN {
-                polled.returned = None;
+            if !polled.admits(now, self.condition.is_cut_off) {
+                return self.respond(call, Err(not_ready()));
             }
-            polled.polled_at = now;
             return self.query(id, grant, filter, call);
         }
         let name = RegisterId::new(&format!("{}#{number}", poller.name));
@@ -59,7 +77,8 @@ impl<H: GatewayHost> GatewayTable<H> {
             PolledSubscription {
                 name: name.clone(),
                 polled_at: now,
-                returned: None,
+                served_at: now,
+                is_stranded: false,
             },
         );
         self.begin_list_call(
@@ -72,37 +91,15 @@ impl<H: GatewayHost> GatewayTable<H> {
         );
     }
 
-    /// A node that is cut off does not return the same list to a subscriber again. The Java SDK picks
-    /// a node for each poll, and would take this list in place of a newer one. After an error it tries
-    /// the other nodes, or keeps what it has.
-    pub(super) fn check_polled_list(
-        &mut self,
-        id: ConnectId,
-        grant: &Grant,
-        format: ListFormat,
-        version: DatumVersion,
-    ) -> Result<(), Refusal> {
-        let poller = self
-            .connections
-            .get_mut(id)
-            .filter(|it| !it.polled.is_empty());
-        let (Some(poller), ListFormat::Instances(filter)) = (poller, format) else {
-            return Ok(());
-        };
-        let (now, key) = (
-            self.now.monotonic,
-            (grant.service().clone(), filter, grant.owner_tag()),
-        );
-        let Some(polled) = poller.polled.get_mut(&key) else {
-            return Ok(());
-        };
-        // The time is limited, because a new process may have the same UDP port.
-        let is_repeat = |(last, at)| last == version && now.since(at) < limits::CUT_OFF_LEASE_DELAY;
-        if self.condition.is_cut_off && polled.returned.is_some_and(is_repeat) {
-            return self.refuse_if_cut_off();
-        }
-        polled.returned = Some((version, now));
-        Ok(())
+    /// Whether a node that is cut off spares a poller its pushes, because it may have newer lists.
+    pub(super) fn withholds_pushes(&self, id: ConnectId) -> bool {
+        let may_be_ahead =
+            |it: &PolledSubscriptions| !it.is_empty() && !it.values().any(|it| it.is_stranded);
+        self.condition.is_cut_off
+            && self
+                .connections
+                .get(id)
+                .is_some_and(|it| may_be_ahead(&it.polled))
     }
 
     /// Ends the subscriptions that were not polled recently, and the poller after the last poll.

@@ -49,7 +49,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                     &json,
                 )
         });
-        if register_ids.is_empty() || json.is_empty() && !takes_json {
+        if register_ids.is_empty() || json.is_empty() && !takes_json || self.withholds_pushes(id) {
             self.acknowledge(id, number);
         } else if self.host.has_room_for_push(id) {
             self.emit(GatewayEffect::Push(

@@ -333,7 +333,7 @@ fn an_idle_client_is_probed_and_closed_unless_it_answers() {
 #[test]
 fn a_node_that_is_cut_off_returns_a_list_again_only_to_a_poller_that_retries() {
     let mut node = Node::new();
-    node.provider("x");
+    let first = node.provider("x");
     let id = node.table.open(ClientKind::Poller, PEER, PEER).unwrap();
     let is_served = |node: &mut Node, pause_ms| {
         node.run(pause_ms);
@@ -344,16 +344,27 @@ fn a_node_that_is_cut_off_returns_a_list_again_only_to_a_poller_that_retries() {
 
     node.table.set_cut_off(true);
 
-    assert!(!is_served(&mut node, 6_000));
-    assert!(is_served(&mut node, 500));
-    let other = node.table.open_grpc(PEER, PEER);
-    node.table.set_instances(
-        other,
-        &grant(Permission::Publish, "a"),
-        &[instance("y")],
-        "set",
+    let provider = node.table.open_grpc(PEER, PEER);
+    let change = |node: &mut Node, host| {
+        node.table.set_instances(
+            provider,
+            &grant(Permission::Publish, "a"),
+            &[instance(host)],
+            "set",
+        );
+        node.run(50).iter().any(|it| it.starts_with("push"))
+    };
+    assert!(!is_served(&mut node, 1_000));
+    assert!(!change(&mut node, "y"));
+    assert!(
+        !is_served(&mut node, 10_000),
+        "the client has polled elsewhere"
     );
-    assert!(is_served(&mut node, 6_000), "the list has changed");
+
+    assert!(is_served(&mut node, 500));
+    assert!(change(&mut node, "z"));
+    node.table.mark_active(first);
+    assert!(is_served(&mut node, 10_000));
 }
 
 #[test]

@@ -104,8 +104,8 @@ pub const NACOS_UDP_CLIENTS_MAX: usize = 4_096;
 /// How long an HTTP client stays subscribed to a service after its last request for it. Clients
 /// poll every 10 s.
 pub const NACOS_HTTP_SUBSCRIPTION_TTL: Duration = Duration::from_secs(30);
-/// A poll that follows the previous one within this time is a retry, so its client has found no other node.
-pub const NACOS_POLL_RETRY_WITHIN: Duration = Duration::from_secs(5);
+/// A poll that follows a refused one within this time is a retry, so its client has found no other node.
+pub const NACOS_POLL_RETRY_WITHIN: Duration = Duration::from_secs(9);
 /// How long a Nacos client may take to store the response to a subscription: its request timeout.
 pub const NACOS_RESPONSE_STORE_TIME: Duration = Duration::from_secs(3);
 /// A change within that time is pushed again at the first sweep after this delay, which is the one

@@ -48,3 +48,5 @@ pub const HISTORY_DETAIL_BYTES_MAX: usize = 200;
 pub const HISTORY_VERSION_TIMEOUT: Duration = Duration::from_millis(300);
 /// How far a removal may be from an operator's command to be attributed to it. Clocks differ.
 pub const HISTORY_ATTRIBUTION_WINDOW: Duration = Duration::from_secs(5);
+/// Maximum size of the changes per core that wait for a replica before they are recorded. A further one is recorded at once.
+pub const HISTORY_WAITING_BYTES_MAX: usize = 8 << 20;

@@ -48,6 +48,15 @@ impl Precedence {
         timestamp: 0,
     };
 
+    /// That of a registration without versions, on a connection that is accepted at this time.
+    pub(crate) fn unversioned_at(wall_ms: u64) -> Self {
+        Self {
+            version: 1,
+            timestamp: wall_ms.cast_signed(),
+            stamp: wall_ms << 16,
+        }
+    }
+
     /// Returns the key that orders claims among one session's connections. It omits the client's
     /// clock, which may have been set back.
     pub fn session_key(self) -> (i64, u64) {

@@ -8,5 +8,6 @@ mod availability;
 mod edits;
 
 pub use address::InstanceAddress;
+pub(crate) use availability::is_lease;
 pub(crate) use availability::{available, has_unavailable};
 pub use edits::Edits;

@@ -148,10 +148,6 @@ impl ConfirmedChange {
 }
 
 impl SeenList {
-    pub(super) fn forget_removals(&mut self) {
-        self.gone.clear();
-    }
-
     /// Replaces the list with a newer one, after checking that the change is allowed.
     pub(super) fn update(
         &mut self,

@@ -11,7 +11,6 @@ use rollcall_core::model::names::NodeId;
 
 use super::NODES_MAX;
 use super::fleet::GatewayInput;
-use super::invariants::SeenList;
 use super::nodes::{ClusterWorld, SERVICES};
 use super::scenario::OutageKind;
 use super::workers::CoreInput;
@@ -103,12 +102,6 @@ impl ClusterWorld {
             self.strand_clients_if_removed(node);
             if self.has_only_copy(self.node_ids[node]) {
                 self.forget_fleet_history();
-                // Journals have no tombstones.
-                let lists = self
-                    .subscribers
-                    .iter_mut()
-                    .flat_map(|it| it.seen.values_mut());
-                lists.for_each(SeenList::forget_removals);
             }
         }
         let restarts_at = match fault {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::cluster::exchange::ToSession;
 use crate::cluster::link::PeerProtocols;
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
-use crate::cluster::replication::Position;
+use crate::cluster::replication::{Position, StreamPoint};
 use crate::cluster::slots::{Epoch, Slot, SlotRow, SlotTable};
 use crate::limits;
 use crate::machine::Instant;
@@ -28,7 +28,7 @@ use crate::data::Effect;
 use crate::data::datum::Datum;
 use crate::data::outbox::PendingInterest;
 use crate::data::retention::Retention;
-use crate::data::topology::Topology;
+use crate::data::topology::{ChangePoint, Topology};
 
 /// Identifies a shard within the cluster.
 #[derive(Clone, Copy, Debug)]
@@ -336,6 +336,22 @@ impl ShardCluster {
         let content = PeerPayload::ToSession(message);
         Some(self.to_node(session.node, incarnation, slot, epoch, content))
     }
+
+    /// Whether a change has reached the lists of the cluster, or was lost when this node was removed. `None`
+    /// while that is open.
+    pub(in crate::data) fn has_taken_effect(&self, change: ChangePoint) -> Option<bool> {
+        if let Some(owned) = self
+            .owned(change.slot)
+            .filter(|it| it.epoch == change.point.epoch)
+        {
+            return owned
+                .streams
+                .is_replicated(change.point.position)
+                .then_some(true);
+        }
+        let me = self.table.node(self.identity.me.node);
+        Some(me.is_some_and(|it| it.incarnation == change.incarnation))
+    }
 }
 
 impl Topology for ShardCluster {
@@ -406,6 +422,20 @@ impl Topology for ShardCluster {
                 self.dirty.insert(slot);
             }
         }
+    }
+
+    fn unreplicated_point(&self, data_info_id: &DataInfoId) -> Option<ChangePoint> {
+        let slot = self.table.slot_of(data_info_id);
+        let owned = self.owned(slot)?;
+        let point = StreamPoint {
+            epoch: owned.epoch,
+            position: owned.latest_position(),
+        };
+        (!owned.streams.is_replicated(point.position)).then_some(ChangePoint {
+            slot,
+            point,
+            incarnation: self.identity.incarnation,
+        })
     }
 
     fn defer_interest(&mut self, interest: PendingInterest) -> Option<PendingInterest> {

@@ -234,14 +234,19 @@ impl Ownership {
         }
     }
 
-    /// Returns the message if it may be sent at once. Otherwise queues it until the replicas have
-    /// caught up.
-    pub(super) fn send_or_queue(&mut self, to: NodeCore, message: ToSession) -> Option<ToSession> {
-        let position = if self.dirty.is_empty() {
+    /// The position that includes all changes so far.
+    pub(super) fn latest_position(&self) -> Position {
+        if self.dirty.is_empty() {
             self.position
         } else {
             self.position.next()
-        };
+        }
+    }
+
+    /// Returns the message if it may be sent at once. Otherwise queues it until the replicas have
+    /// caught up.
+    pub(super) fn send_or_queue(&mut self, to: NodeCore, message: ToSession) -> Option<ToSession> {
+        let position = self.latest_position();
         if self.unreplicated.is_empty() && self.streams.is_replicated(position) {
             return Some(message);
         }
@@ -422,7 +427,7 @@ impl ReplicaStreams {
     }
 
     /// Whether every replica that messages wait for has this position.
-    fn is_replicated(&self, position: Position) -> bool {
+    pub(super) fn is_replicated(&self, position: Position) -> bool {
         let has = |node| self.find(node).is_some_and(|it| it.acked >= Some(position));
         let learner = self.learner.filter(|_| self.waits_for_learner);
         self.first_replica.is_none_or(has) && learner.is_none_or(|(node, _)| has(node))

@@ -109,6 +109,11 @@ impl<'a> TakeoverHandler<'a> {
         }
         let waits = &mut self.cluster.interrupted_waits;
         let wait = (is_owner || !row.awaits_sessions()).then(|| waits.remove(&slot));
+        if let Some(wait) = waits.get_mut(&slot) {
+            // The slot may have yet another owner, which the report has not reached.
+            wait.reports_at
+                .get_or_insert(now.monotonic + limits::LINK_SUSPECT_AFTER);
+        }
         let roles = self.cluster.roles_mut(slot);
         roles
             .handover

@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use crate::cluster::exchange::{Removal, ToSession};
+use crate::cluster::resync;
 use crate::cluster::slots::SlotTable;
 use crate::data::topology::Topology;
 use crate::data::{Effect, ShardWriter};
@@ -55,7 +56,16 @@ impl Deregistration {
             .timestamp
             .saturating_add(limits::DEREGISTRATION_SKEW_MS);
         let older = claims.filter(|it| is_unclaimed || it.precedence.timestamp <= latest);
-        for (holder, precedence) in Vec::from_iter(older.map(|it| (it.holder, it.precedence))) {
+        let older = Vec::from_iter(older.map(|it| (it.holder, it.precedence)));
+        if T::IS_CLUSTER && is_unclaimed {
+            // This hides what the client has registered at a node that is cut off, when that node returns.
+            let tombstone = Precedence::unversioned_at(now.wall_ms);
+            writer
+                .state
+                .tombstones
+                .insert(now.monotonic, &self.service, &self.id, tombstone);
+        }
+        for (holder, precedence) in older {
             let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
             let claim = DeregisteredClaim {
                 service: self.service.clone(),
@@ -101,6 +111,33 @@ impl Deregistration {
                 },
                 out,
             );
+        }
+    }
+}
+
+/// Informs the sessions whose half-open connections have a lower version of a removed registration.
+/// They report that to the next owner, in case every copy of the tombstone is lost.
+pub(in crate::data) fn report_superseded<T: Topology>(
+    writer: &mut ShardWriter<'_, T>,
+    (service, id): (&DataInfoId, &RegisterId),
+    removal: Precedence,
+    sender: NodeCore,
+    out: &mut Vec<Effect>,
+) {
+    let datum = writer.state.datums.get(service).into_iter();
+    for claim in datum.flat_map(|it| it.claims_to(id)) {
+        if sender.node != { claim.holder.node }
+            && removal.supersedes_version_of(claim.precedence)
+            && let Some(session) = writer.topology.session_of(claim.holder, sender)
+        {
+            let message = ToSession::Deregistered {
+                data_info_id: service.clone(),
+                register_id: id.clone(),
+                precedence: resync::departure_of(claim.precedence),
+            };
+            writer
+                .topology
+                .route(Effect::ToSession { session, message }, out);
         }
     }
 }

@@ -341,6 +341,17 @@ impl LeaseTable {
         out.extend(check.flatten());
     }
 
+    /// The node with the copy of a deregistered lease, and the lease's stamp, if an offer can outrank the deregistration there.
+    pub(super) fn copy_ahead_of(&self, write: &LeaseWrite) -> Option<(NodeId, u64)> {
+        if write.request.action != LeaseAction::End || write.is_resent {
+            return None;
+        }
+        let lease = self.store.get(self.resolve(write, true).last()?)?;
+        let is_ahead =
+            lease.placement.is_home && lease.terms.needs_copy() && lease.stamp > write.stamp;
+        is_ahead.then_some((lease.placement.partner?.node, lease.stamp))
+    }
+
     fn end(&mut self, write: &LeaseWrite, out: &mut Effects) -> LeaseReply {
         let held = self.resolve(write, false).pop();
         let held = held.or_else(|| self.resolve(write, true).pop());

@@ -17,13 +17,13 @@ use crate::cluster::exchange::{DatumChange, ToData, ToSession};
 use crate::cluster::fence::{Fence, FenceVerdict};
 use crate::cluster::peer_message::{PeerMessage, PeerPayload, RetainedPuts};
 use crate::cluster::resend;
-use crate::cluster::resync::Resync;
+use crate::cluster::resync::{self, Resync};
 use crate::cluster::slots::{Epoch, Slot, SlotTable, TableVersion};
 use crate::history::CauseHint;
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::Switch;
-use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
+use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
 use crate::model::tombstones::Tombstones;
 use crate::model::version::DatumVersion;
@@ -47,7 +47,7 @@ pub(super) struct SessionCluster {
     table: Arc<SlotTable>,
     /// The newest table version that an owner has used in a message.
     owner_table_version: TableVersion,
-    /// The removals that this session made. They are sent to each new owner.
+    /// The removals that this session made, or that superseded its claims. They are sent to each new owner.
     removed: Tombstones,
     /// The slots in which this session has ever made a removal.
     removed_in: BTreeSet<Slot>,
@@ -317,6 +317,17 @@ impl SessionClusterHandler<'_> {
         {
             self.recorder(service).on_notice(view, changes);
         }
+    }
+
+    /// Records that the owner has removed a version above that of this session's claim.
+    pub(super) fn record_superseded(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+        version: i64,
+    ) {
+        let floor = resync::floor_at(version.saturating_add(1));
+        self.cluster.removed.insert(self.now, service, id, floor);
     }
 
     /// Records the publishers that a snapshot lacks, unless the view is at least as new.

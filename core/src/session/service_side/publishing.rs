@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::cluster::exchange::{Denial, ToData, Token};
+use crate::cluster::resync;
 use crate::gateway::Revocation;
 use crate::history::Cause;
 use crate::model::clients::ClientSelector;
@@ -110,9 +111,14 @@ impl ServiceHandler<'_> {
             self.context.holder(origin.connect_id),
         );
         let actions = &mut self.side.registration_actions;
-        self.side
-            .registrations
-            .withdraw(pending, service, holder, cause, actions);
+        self.side.registrations.withdraw(
+            self.now.wall_ms,
+            pending,
+            service,
+            holder,
+            cause,
+            actions,
+        );
         self.perform_registration_actions();
     }
 
@@ -165,6 +171,12 @@ impl ServiceHandler<'_> {
         id: &RegisterId,
         through: Precedence,
     ) {
+        if resync::is_departure(through) {
+            if let Some(mut cluster) = self.cluster() {
+                cluster.record_superseded(service, id, through.version);
+            }
+            return;
+        }
         let (registrations, actions) = (
             &mut self.side.registrations,
             &mut self.side.registration_actions,

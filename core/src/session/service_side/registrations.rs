@@ -30,6 +30,7 @@ use crate::machine::{Instant, Now};
 use crate::model::clients::ClientSelector;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Precedence, Publisher};
+use crate::protocol::instance_text::is_lease;
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
@@ -372,7 +373,9 @@ impl SessionRegistrations {
                 let refusal = RefusalReason::Superseded { by: removed };
                 actions.push(pending.refused(data_info_id, refusal));
             }
-            None if is_active && !self.has_moved(&data_info_id, &register_id) => {
+            None if is_active
+                && (change.is_check || !self.may_have_moved(&data_info_id, &register_id)) =>
+            {
                 self.unlisted_leases += u64::from(change.is_check);
                 self.resend_above(data_info_id, register_id, removed, actions);
             }
@@ -380,10 +383,13 @@ impl SessionRegistrations {
         }
     }
 
-    /// Whether the active claim is that of a gRPC client which was sent away, and may have deregistered since.
-    fn has_moved(&self, service: &DataInfoId, id: &RegisterId) -> bool {
-        let connection = self.find(service, id).map(|it| it.holder.connect_id);
-        connection.is_some_and(|it| it.is_grpc() && self.graces.contains(it))
+    /// Whether the client of the active claim may have deregistered at another node. A gRPC client was sent
+    /// away for that. The renewals of a lease lead to a check if its client is still there.
+    fn may_have_moved(&self, service: &DataInfoId, id: &RegisterId) -> bool {
+        self.find(service, id).is_some_and(|claim| {
+            let connection = claim.holder.connect_id;
+            is_lease(claim) || connection.is_grpc() && self.graces.contains(connection)
+        })
     }
 
     /// Resends the active claim with a precedence above the tombstone. The client was already
@@ -492,9 +498,8 @@ impl SessionRegistrations {
         // Their clients may have registered elsewhere while the cluster ran without this node.
         self.changes.confine_unclaimed_removals();
         let is_unconfirmed = |token| self.changes.contains(token);
-        let is_open = |connection| !self.graces.contains(connection);
-        self.ledger
-            .set_incarnation(incarnation, is_unconfirmed, is_open);
+        self.ledger.set_incarnation(incarnation, is_unconfirmed);
+        self.check_connected_instances();
     }
 
     /// The precedence of the active claim, if the owner has confirmed it to this incarnation.

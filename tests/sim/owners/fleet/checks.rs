@@ -134,21 +134,18 @@ impl ClusterWorld {
     pub(super) fn note_success(&mut self, call: OpenCall) {
         let is_healthy = self.is_spared_by_drill(call.target.node);
         let provider = &mut self.fleet.apps[call.app].provider;
-        if !matches!(call.kind, CallKind::Write(_) | CallKind::Heartbeat) {
-            return;
-        }
-        // No other node knows what a node accepts while it is cut off.
-        if self.outage.alone_since(call.target.node).is_some() {
-            provider.split_at = Some(self.now.monotonic);
-        } else if call.connection.is_some() && provider.is_wanted() {
-            // The removal of this registration also hides that one, if the clocks order the two.
-            let skew = Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs());
-            provider
-                .split_at
-                .take_if(|at| call.sent_at.since(*at) > skew);
-        }
         let is_end = call.kind == CallKind::Write(provider.revision) && !provider.is_wanted();
-        if is_end && is_healthy && provider.split_at.is_none() {
+        let is_write = matches!(call.kind, CallKind::Write(_) | CallKind::Heartbeat);
+        if is_write && !is_end && self.outage.alone_since(call.target.node).is_some() {
+            provider.split_at = Some(call.sent_at);
+        }
+        // Only clocks order two requests on different sides of a partition. Within their skew, both orders
+        // look the same to all nodes.
+        let skew = Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs());
+        let is_ordered = provider
+            .split_at
+            .is_none_or(|at| call.sent_at.since(at) > skew);
+        if is_end && is_healthy && is_ordered {
             provider.ended_at.get_or_insert(self.now.monotonic);
         }
     }
@@ -235,7 +232,6 @@ impl ClusterWorld {
             return;
         };
         let blocks = Vec::from_iter(history.take_blocks());
-        let is_member = self.meta.incarnation(self.node_ids[node]).is_some();
         for entry in blocks.iter().flat_map(|it| entries_in(it.records())) {
             let Some(app) = self
                 .fleet
@@ -250,10 +246,7 @@ impl ClusterWorld {
                 entry.change == Change::Removed,
             );
             let latest = self.fleet.checks.latest_in_history.entry(app).or_default();
-            // What a node records while it is cut off may never reach the lists of the cluster.
-            if is_member && self.outage.alone_since(node).is_none() {
-                *latest = (entry.version, is_removal).max(*latest);
-            }
+            *latest = (entry.version, is_removal).max(*latest);
             let is_possible = match entry.cause {
                 Cause::Deregistered => provider.has_deregistered,
                 // During a handover, the home's removal may arrive before that of the other node.

@@ -62,9 +62,6 @@ impl ClusterWorld {
     fn inject_one_fault(&mut self) {
         let node = self.random.index(self.processes.len());
         self.fleet.checks.drilled_node = Some(node);
-        for app in &mut self.fleet.apps {
-            app.provider.split_at = None;
-        }
         let back_at = self.now.monotonic + self.fleet.delay(40_000);
         match self.random.below(8) {
             0 => self.crash(node).is_host_up = true,

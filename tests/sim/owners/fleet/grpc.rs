@@ -40,6 +40,8 @@ pub(super) struct GrpcState {
     attempted: u32,
     confirmed: u32,
     is_subscribed: [bool; SERVICES],
+    /// When the last refused subscription was sent. The application repeats it, even if an earlier call then succeeds.
+    refused_at: [Instant; SERVICES],
     pushed: [Option<DatumVersion>; SERVICES],
     /// The responses that their callers are about to store.
     storing: Vec<(Instant, InstanceList)>,
@@ -224,12 +226,17 @@ impl ClusterWorld {
                 );
             }
             CallKind::Subscribe if is_ok && one.sdk == Sdk::Go => {
-                one.grpc.is_subscribed[call.service] = true;
+                one.grpc.is_subscribed[call.service] =
+                    call.sent_at > one.grpc.refused_at[call.service];
                 list.into_iter()
                     .for_each(|it| self.store_response(call.app, it));
             }
             CallKind::Subscribe | CallKind::Resubscribe => {
-                one.grpc.is_subscribed[call.service] = is_ok;
+                let refused_at = &mut one.grpc.refused_at[call.service];
+                if !is_ok {
+                    *refused_at = call.sent_at.max(*refused_at);
+                }
+                one.grpc.is_subscribed[call.service] = call.sent_at > *refused_at;
                 let stored = list.filter(|_| is_ok && call.kind == CallKind::Subscribe);
                 one.grpc
                     .storing

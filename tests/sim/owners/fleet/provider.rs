@@ -31,7 +31,7 @@ pub(super) struct Provider {
     pub(super) has_deregistered: bool,
     /// When a healthy node confirmed its deregistration, in a drill.
     pub(super) ended_at: Option<Instant>,
-    /// When it last wrote to a node that was cut off by the last fault of a drill.
+    /// When a node that was cut off last accepted its registration.
     pub(super) split_at: Option<Instant>,
     /// Until then, no design could keep it listed.
     pub(super) excused_until: Instant,

@@ -94,6 +94,12 @@ fn a_removal_from_an_older_session_node_is_not_called_a_deregistration() {
             token: Token(2),
         };
         nodes.send(C, A, PeerPayload::ToData(remove));
+        assert_eq!(
+            changes(&take_page(&mut nodes, A)),
+            [],
+            "no replica has them yet"
+        );
+        nodes.deliver();
 
         assert_eq!(
             changes(&take_page(&mut nodes, A))[1],

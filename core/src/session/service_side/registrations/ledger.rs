@@ -426,11 +426,9 @@ impl ClaimLedger {
         &mut self,
         incarnation: u64,
         is_unconfirmed: impl Fn(Token) -> bool,
-        is_open: impl Fn(ConnectId) -> bool,
     ) {
         let services = self.services.values_mut();
-        services
-            .for_each(|service| service.set_incarnation(incarnation, &is_unconfirmed, &is_open));
+        services.for_each(|service| service.set_incarnation(incarnation, &is_unconfirmed));
     }
 
     /// Removes a registration with all its claims.

@@ -7,6 +7,7 @@ use crate::cluster::exchange::{Denial, ToData, Token};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::DataInfoId;
+use crate::model::publisher::Precedence;
 use crate::session::refusal::RefusalReason;
 
 use super::SessionRegistrations;
@@ -176,6 +177,10 @@ impl SessionRegistrations {
             }
             ChangeKind::Remove(removal) => {
                 let mut removal = removal.clone();
+                // A client that has its response may have registered again, so the removal spares later claims from then on.
+                if unconfirmed.is_unclaimed && unconfirmed.pending.is_some() {
+                    removal.precedence = Precedence::UNCLAIMED;
+                }
                 // The original successor may be gone, and a later registration must not be removed.
                 removal.successor = active.map(|active| Arc::clone(&active.publisher));
                 Some(ToData::Remove {

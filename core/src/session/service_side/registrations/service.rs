@@ -97,20 +97,12 @@ impl ServiceRegistrations {
         &mut self,
         incarnation: u64,
         is_unconfirmed: impl Fn(Token) -> bool,
-        is_open: impl Fn(ConnectId) -> bool,
     ) {
         for registration in &mut self.registrations {
             if registration.is_confirmed(&is_unconfirmed) {
                 registration.confirm();
             }
             Publisher::set_incarnation(&mut registration.publisher, incarnation);
-            // A deregistration at another node may have left a tombstone just above this claim. That
-            // must not hide a client which is still connected, because it never registers again.
-            let connection = registration.publisher.holder.connect_id;
-            if connection.is_grpc() && is_open(connection) {
-                let precedence = &mut Arc::make_mut(&mut registration.publisher).precedence;
-                precedence.timestamp = precedence.timestamp.saturating_add(1);
-            }
             for displaced in &mut registration.displaced {
                 Publisher::set_incarnation(displaced, incarnation);
             }

@@ -37,6 +37,8 @@ pub(super) struct UnconfirmedChange {
     pub(super) is_repeated: bool,
     /// The change repeats a confirmed claim, to learn whether the owner still lists it.
     pub(super) is_check: bool,
+    /// The removal is a deregistration without a claim, and its precedence is the time of the request.
+    pub(super) is_unclaimed: bool,
     /// Why a claim was removed. A cut link loses that hint together with the removal.
     pub(super) ending: Option<ClaimEnding>,
 }
@@ -108,6 +110,7 @@ impl UnconfirmedChanges {
             is_retry: false,
             is_repeated: false,
             is_check: false,
+            is_unclaimed: false,
             ending: None,
         });
         self.sent.push(token);
@@ -122,7 +125,7 @@ impl UnconfirmedChanges {
     pub(super) fn confine_unclaimed_removals(&mut self) {
         for (_, it) in &mut self.slots {
             if let ChangeKind::Remove(removal) = &mut it.change
-                && removal.precedence == Precedence::UNCLAIMED
+                && std::mem::take(&mut it.is_unclaimed)
             {
                 removal.precedence = Precedence::LOWEST;
             }

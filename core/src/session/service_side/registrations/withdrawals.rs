@@ -8,12 +8,14 @@ use crate::session::core_message::CountChange;
 
 use super::SessionRegistrations;
 use super::pending::{PendingResponse, RegistrationAction};
+use super::unconfirmed::ChangeKind;
 
 impl SessionRegistrations {
     /// Withdraws one connection's claim on an id. A claim of another connection takes over in the
     /// same change. A deregistration is answered when the owner has it.
     pub(in crate::session::service_side) fn withdraw(
         &mut self,
+        wall_ms: u64,
         mut pending: PendingResponse,
         service: DataInfoId,
         holder: Holder,
@@ -57,7 +59,14 @@ impl SessionRegistrations {
                 may_return: false,
                 successor: None,
             };
+            let token = self.changes.next_token();
             self.send_removal(service, id, removal, Some(pending), actions);
+            if let Some(change) = self.changes.find(token)
+                && let ChangeKind::Remove(removal) = &mut change.change
+            {
+                (change.is_unclaimed, removal.precedence) =
+                    (true, Precedence::unversioned_at(wall_ms));
+            }
         }
     }
 
