@@ -262,7 +262,7 @@ impl Machine for Data {
         match &mut self.cluster {
             Some(cluster) => {
                 Replicator::new(state, cluster).on_event(now, event, out);
-                state.history.release(cluster);
+                state.history.release(|it| cluster.has_taken_effect(it));
             }
             None if self.frozen_at.is_some() && saved::changes_lists(&event) => {}
             None => ShardWriter::new(state, &mut Standalone).on_event(now, event, out),
@@ -297,7 +297,7 @@ impl Machine for Data {
         match &mut self.cluster {
             Some(cluster) => {
                 Replicator::new(state, cluster).on_timeout(now, out);
-                state.history.release(cluster);
+                state.history.release(|it| cluster.has_taken_effect(it));
             }
             None => ShardWriter::new(state, &mut Standalone).on_timeout(now, out),
         }

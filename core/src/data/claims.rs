@@ -156,7 +156,10 @@ impl Claims {
                 // A session that repeats its claim does not show that the client has returned.
                 return is_repeat && claim.publisher.precedence.version > precedence.version;
             }
-            !holder.is_same_node(publisher.holder)
+            // Without versions, nothing else would keep the held claim from being listed again when this one ends.
+            let has_returned =
+                claim.is_held && holder.connect_id.is_gateway() && !is_repeat && !is_forbidden;
+            !has_returned && !holder.is_same_node(publisher.holder)
         });
         self.0.push(Claim {
             publisher,

@@ -12,8 +12,7 @@ use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 
 use super::Data;
-use super::replication::cluster::ShardCluster;
-use super::topology::Topology;
+use super::topology::{ChangePoint, Topology};
 use waiting::WaitingChanges;
 
 impl Data {
@@ -74,10 +73,9 @@ impl ShardHistory {
 
     /// Records the waiting changes that have taken effect, and drops those that never will.
     #[inline]
-    pub(super) fn release(&mut self, cluster: &ShardCluster) {
+    pub(super) fn release(&mut self, has_taken_effect: impl Fn(ChangePoint) -> Option<bool>) {
         if let Some(recorder) = &mut self.recorder {
-            self.waiting
-                .release(recorder, |it| cluster.has_taken_effect(it));
+            self.waiting.release(recorder, has_taken_effect);
         }
     }
 

@@ -109,28 +109,10 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
                 register_id,
                 mut removal,
                 token,
-            } => {
-                let no_room = self.drop_oversized_successor(&data_info_id, &mut removal);
-                let cause = if removal.may_return || self.topology.sends_causes(session.node) {
-                    Cause::implied_by_removal(removal.may_return)
-                } else {
-                    Cause::Unknown
-                };
-                let (service, id, history) = (&data_info_id, &register_id, &mut self.state.history);
-                let is_gateway = removal.holder.connect_id.is_gateway();
-                let hinted =
-                    is_gateway.then(|| history.take_cause(now, HintKind::Removal, service, id));
-                let cause = hinted.flatten().unwrap_or(cause);
-                if T::IS_CLUSTER && removal.precedence.version > 1 {
-                    report_superseded(self, (service, id), removal.precedence, session, out);
-                }
-                let deregistration = Deregistration::of(service, id, &removal, cause);
-                let forbidden = self.remove(now, data_info_id, register_id, &removal, cause);
-                if let Some(deregistration) = deregistration {
-                    deregistration.end_older_claims(self, now, session, out);
-                }
-                (token, forbidden.map(Denial::Removed).or(no_room))
-            }
+            } => (
+                token,
+                self.on_remove(now, session, data_info_id, register_id, &mut removal, out),
+            ),
             ToData::Interest { data_info_id, have } => {
                 let interest = PendingInterest {
                     session,
@@ -154,6 +136,36 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         };
         let done = ToSession::Done { token, refused };
         self.topology.send(slot, session, done, out);
+    }
+
+    fn on_remove(
+        &mut self,
+        now: Now,
+        session: NodeCore,
+        data_info_id: DataInfoId,
+        register_id: RegisterId,
+        removal: &mut Removal,
+        out: &mut Vec<Effect>,
+    ) -> Option<Denial> {
+        let no_room = self.drop_oversized_successor(&data_info_id, removal);
+        let cause = if removal.may_return || self.topology.sends_causes(session.node) {
+            Cause::implied_by_removal(removal.may_return)
+        } else {
+            Cause::Unknown
+        };
+        let (service, id, history) = (&data_info_id, &register_id, &mut self.state.history);
+        let is_gateway = removal.holder.connect_id.is_gateway();
+        let hinted = is_gateway.then(|| history.take_cause(now, HintKind::Removal, service, id));
+        let cause = hinted.flatten().unwrap_or(cause);
+        if T::IS_CLUSTER && removal.precedence.version > 1 {
+            report_superseded(self, (service, id), removal.precedence, session, out);
+        }
+        let deregistration = Deregistration::of(service, id, removal, cause);
+        let forbidden = self.remove(now, data_info_id, register_id, removal, cause);
+        if let Some(deregistration) = deregistration {
+            deregistration.end_older_claims(self, now, session, out);
+        }
+        forbidden.map(Denial::Removed).or(no_room)
     }
 
     /// Registers a publisher, and returns the reason if it is refused. A resync passes

@@ -107,13 +107,7 @@ impl<'a> TakeoverHandler<'a> {
         if owned_epoch.is_some_and(|epoch| !is_owner || epoch != row.epoch) {
             self.give_up(now, slot, out);
         }
-        let waits = &mut self.cluster.interrupted_waits;
-        let wait = (is_owner || !row.awaits_sessions()).then(|| waits.remove(&slot));
-        if let Some(wait) = waits.get_mut(&slot) {
-            // The slot may have yet another owner, which the report has not reached.
-            wait.reports_at
-                .get_or_insert(now.monotonic + limits::LINK_SUSPECT_AFTER);
-        }
+        let wait = self.take_interrupted_wait(now, slot, is_owner || !row.awaits_sessions());
         let roles = self.cluster.roles_mut(slot);
         roles
             .handover
@@ -134,7 +128,7 @@ impl<'a> TakeoverHandler<'a> {
             Box::new(owned)
         });
         owned.previous_replicas.apply_row(row, owned.own_copy);
-        if let Some(InterruptedWait { deadline, .. }) = wait.flatten() {
+        if let Some(InterruptedWait { deadline, .. }) = wait {
             owned
                 .previous_replicas
                 .stop_waiting_for_absent_nodes(deadline);
@@ -161,6 +155,21 @@ impl<'a> TakeoverHandler<'a> {
             }
             self.complete_if_resynced(now, slot, out);
         }
+    }
+
+    /// A wait that goes on is reported again, because the slot may have yet another owner.
+    fn take_interrupted_wait(
+        &mut self,
+        now: Now,
+        slot: Slot,
+        has_ended: bool,
+    ) -> Option<InterruptedWait> {
+        let waits = &mut self.cluster.interrupted_waits;
+        waits
+            .get_mut(&slot)?
+            .reports_at
+            .get_or_insert(now.monotonic + limits::LINK_SUSPECT_AFTER);
+        has_ended.then(|| waits.remove(&slot))?
     }
 
     /// Adapts the streams of a complete owner to the table. A replica that may have dropped its

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{TestShard, closed, id, publisher, unregistered};
+use super::{TestShard, closed, connect_id, id, publisher, unregistered};
 use crate::cluster::exchange::{Denial, Removal, ToSession};
-use crate::model::names::{NodeId, RegisterId};
+use crate::limits::LIST_PROTECTION_PERIOD;
+use crate::model::names::{ConnectId, NodeId, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
 
@@ -240,4 +241,28 @@ fn a_shard_whose_versions_are_used_up_keeps_serving() {
 
     assert_eq!(shard.stored(), ["p", "q"]);
     assert_eq!(shard.version(), DatumVersion::MAX);
+}
+
+#[test]
+fn a_held_instance_does_not_return_after_its_client_has_reconnected_and_deregistered() {
+    let mut shard = TestShard::new();
+    shard.data = shard.data.with_protection(LIST_PROTECTION_PERIOD);
+    let [old, new] = [claim(1, 1, 10, 10, "old"), claim(2, 1, 20, 20, "new")].map(|mut it| {
+        it.holder.connect_id = connect_id(ConnectId::FIRST_GATEWAY_SLOT);
+        it
+    });
+    shard.put(old.clone());
+    shard.remove("a", ended(&old));
+    assert_eq!(listed_node(&shard), Some(1), "it is held");
+
+    shard.put(new.clone());
+    shard.remove(
+        "a",
+        Removal {
+            may_return: false,
+            ..ended(&new)
+        },
+    );
+
+    assert_eq!(listed_node(&shard), None);
 }

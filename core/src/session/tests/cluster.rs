@@ -49,15 +49,19 @@ struct ClusterFixture {
 impl ClusterFixture {
     /// The client subscribes to a service that another node owns, and publishes it.
     fn publishing() -> Self {
+        Self::publishing_on(ConnectId {
+            core: CoreId(0),
+            slot: 1,
+            generation: 0,
+        })
+    }
+
+    fn publishing_on(client: ConnectId) -> Self {
         let core = CoreId(0);
         let identity = SessionIdentity::new(NodeCore { node: HERE, core }, INCARNATION.0, 1);
         let mut fixture = Self {
             session: Session::new(identity, Seed(1)),
-            client: ConnectId {
-                core,
-                slot: 1,
-                generation: 0,
-            },
+            client,
             sent: Vec::new(),
             row: SlotRow::owned_by(OWNER),
             epoch: TableVersion {

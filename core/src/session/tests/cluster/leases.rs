@@ -46,3 +46,28 @@ fn only_a_deregistration_hides_the_older_claim_of_another_node() {
         assert_eq!(hides, Some(cause == Cause::Deregistered), "{cause:?}");
     }
 }
+
+#[test]
+fn a_connected_grpc_instance_is_raised_above_a_tombstone_after_its_node_rejoins() {
+    let (slot, generation) = (
+        ConnectId::FIRST_GATEWAY_SLOT,
+        ConnectId::GRPC_GENERATION_BIT,
+    );
+    let mut fixture = ClusterFixture::publishing_on(ConnectId {
+        core: CoreId(0),
+        slot,
+        generation,
+    });
+    fixture.confirm();
+    fixture.sent.clear();
+    let tombstone = Precedence::unversioned_at(NOW.wall_ms + 5_000);
+
+    fixture.incarnation = Incarnation(8);
+    fixture.session.set_incarnation(fixture.incarnation);
+    fixture.follow();
+    let ((token, claim), refused) = (fixture.put(), Some(Denial::Removed(tombstone)));
+    assert!(tombstone.supersedes_late(claim.precedence));
+    fixture.reply(ToSession::Done { token, refused });
+
+    assert!(!tombstone.supersedes_late(fixture.put().1.precedence));
+}
