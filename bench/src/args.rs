@@ -1,6 +1,7 @@
 //! Command-line arguments: one subcommand per scenario.
 
 pub(crate) mod roster;
+pub(crate) mod run;
 
 use clap::{Args as Group, Parser, Subcommand};
 
@@ -23,6 +24,10 @@ pub(crate) struct Args {
 /// The scenario to run.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Scenario {
+    /// Put a workload on a cluster, and check every list that its clients receive.
+    Run(Box<run::Run>),
+    /// Show two JSON results of `run` side by side.
+    Compare(run::Compare),
     /// Latency from one change until all subscribers have received it.
     Fanout(Fanout),
     /// Registration throughput, one at a time and pipelined.
@@ -39,19 +44,22 @@ pub(crate) enum Scenario {
     Followers(Followers),
     /// Up to ten million publishers and forty million subscriptions: memory, latency and restart
     /// time.
-    #[command(name = "box")]
+    #[command(name = "capacity", alias = "box")]
     Full(Full),
     /// Registration and heartbeat latency during a continuous fan-out on the same core.
     Neighbours(Neighbours),
     /// Push latency while HTTP clients list all registrations in a loop.
+    #[command(name = "listings", alias = "curious")]
     Curious(Curious),
     /// DNS query throughput and latency, compared with a UDP echo server.
     Dns(Dns),
     /// Push latency when some subscribers never read.
+    #[command(name = "stalled", alias = "deaf")]
     Deaf(Deaf),
     /// Two data-plane cores compared with one, sharing a single CPU.
     Cores(Cores),
     /// Two data-plane cores compared with one, each on its own CPU (needs four CPUs).
+    #[command(name = "scaling", alias = "apart")]
     Apart(Apart),
     /// Journal overhead and recovery time after a kill.
     Journal(Journal),
@@ -73,6 +81,24 @@ pub(crate) enum Scenario {
         /// The baseline server to run.
         kind: Kind,
     },
+}
+
+impl Args {
+    /// Refuses a `--target` that the scenario would ignore.
+    pub(crate) fn check_target(&self) -> Result<(), &'static str> {
+        use Scenario::{Burst, Churn, Fanout, Mixed, Nacos, Neighbours, Publish, Run, Storm};
+        match (&self.scenario, self.common.target.len()) {
+            (_, 0) | (Run(_) | Churn(_) | Mixed(_), _) => Ok(()),
+            (Fanout(_) | Publish(_) | Burst(_) | Storm(_) | Neighbours(_) | Nacos(_), count) => {
+                (count == 1).then_some(()).ok_or(
+                    "this scenario takes one --target; use `rollcall-bench run` for a cluster",
+                )
+            }
+            _ => Err(
+                "this command does not take --target; use `rollcall-bench run` for a running server",
+            ),
+        }
+    }
 }
 
 /// Options of `fanout`.
@@ -270,7 +296,12 @@ pub(crate) struct Mixed {
     #[arg(long, default_value_t = 100)]
     pub(crate) deploys: usize,
     /// Percentage of clients that never read.
-    #[arg(long, default_value_t = 1)]
+    #[arg(
+        long = "stalled-percent",
+        alias = "deaf-percent",
+        value_name = "PERCENT",
+        default_value_t = 1
+    )]
     pub(crate) deaf_percent: usize,
     /// Duration of the run, in seconds.
     #[arg(long, default_value_t = 10)]
@@ -308,7 +339,12 @@ pub(crate) struct Curious {
     #[arg(long, default_value_t = 100_000)]
     pub(crate) services: usize,
     /// Number of HTTP clients that list everything in a loop.
-    #[arg(long, default_value_t = 8)]
+    #[arg(
+        long = "readers",
+        alias = "askers",
+        value_name = "READERS",
+        default_value_t = 8
+    )]
     pub(crate) askers: usize,
     /// Load the console's front page once a second per HTTP client, instead of listing everything.
     #[arg(long)]
@@ -328,7 +364,12 @@ pub(crate) struct Deaf {
     #[arg(long, default_value_t = 1_000)]
     pub(crate) subscribers: usize,
     /// Percentage of subscribers that never read.
-    #[arg(long, default_value_t = 1)]
+    #[arg(
+        long = "stalled-percent",
+        alias = "deaf-percent",
+        value_name = "PERCENT",
+        default_value_t = 1
+    )]
     pub(crate) deaf_percent: usize,
     /// Size of the published value, in bytes.
     #[arg(long, default_value_t = 1 << 10)]
@@ -408,8 +449,7 @@ pub(crate) struct Cluster {
     /// meaningful.
     #[arg(long)]
     pub(crate) short: bool,
-    /// Run only the steps whose name contains one of these strings; other goals are reported as
-    /// missing.
+    /// Run only the steps whose name contains one of these strings.
     #[arg(long, value_name = "TEXT")]
     pub(crate) only: Vec<String>,
     /// Seconds of full load while elections are counted; the goal is defined for 600.

@@ -1,6 +1,7 @@
 //! What the scenarios share: clients, the server under test, and measurement.
 
 pub(crate) mod clients;
+pub(crate) mod endpoint;
 pub(crate) mod host;
 pub(crate) mod instructions;
 pub(crate) mod interrupt;

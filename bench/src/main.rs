@@ -1,11 +1,12 @@
 //! The load generator. It starts a server or uses a running one, drives it with the real client
 //! protocol over real sockets, and reports the results.
 //!
-//! The server and the clients run on separate CPUs. Compared servers are measured in alternating
+//! `run` puts a workload on a cluster. In the other scenarios, the server and the clients run on separate CPUs. Compared servers are measured in alternating
 //! rounds of one run. The program exits with an error if a result is unreliable.
 
 mod args;
 mod harness;
+mod load;
 mod peers;
 mod report;
 mod scenarios;
@@ -14,7 +15,8 @@ mod yardstick;
 use std::io;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::parser::ValueSource;
+use clap::{CommandFactory, FromArgMatches};
 
 use args::roster::ServerSelection;
 use args::{Args, Scenario};
@@ -24,14 +26,35 @@ use harness::steal_time::StealTime;
 use report::Report;
 
 fn main() -> ExitCode {
-    let mut args = Args::parse();
+    let matches = Args::command().get_matches();
+    let mut args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if matches!(args.scenario, Scenario::Goals(_)) && args.common.vs.is_empty() {
         args.common.vs = scenarios::goals::PEERS.to_vec();
     }
-    if let Scenario::Yardstick { kind } = args.scenario {
-        return exit(yardstick::run(kind).map(|()| true));
-    }
-    exit(measure(&args))
+    let is_flag = |id: &str| {
+        matches
+            .subcommand()
+            .is_some_and(|(_, it)| it.value_source(id) == Some(ValueSource::CommandLine))
+    };
+    exit(match (args.check_target(), &args.scenario) {
+        (Err(why), _) => return usage_error(why),
+        (_, Scenario::Run(options)) => {
+            match scenarios::run::workload(&args.common, options, is_flag) {
+                Ok(workload) => scenarios::run::run(&args.common, options, workload),
+                Err(why) => return usage_error(&why),
+            }
+        }
+        (_, Scenario::Compare(options)) => {
+            scenarios::run::compare(&args.common, options).map(|()| true)
+        }
+        (_, &Scenario::Yardstick { kind }) => yardstick::run(kind).map(|()| true),
+        _ => measure(&args),
+    })
+}
+
+fn usage_error(why: &str) -> ExitCode {
+    eprintln!("rollcall-bench: {why}");
+    ExitCode::from(2)
 }
 
 /// Runs a scenario and writes the report. Returns whether the result is valid.
@@ -76,8 +99,8 @@ fn run(
         Scenario::Publish(options) => scenarios::publish::run(common, options, layout, report),
         Scenario::Burst(options) => scenarios::burst::run(common, options, layout, report),
         Scenario::Storm(options) => scenarios::storm::run(common, options, layout, report),
-        Scenario::Churn(options) => scenarios::churn::run(common, options, layout, report),
-        Scenario::Mixed(options) => scenarios::mixed::run(common, options, layout, report),
+        Scenario::Churn(options) => scenarios::workloads::churn(common, options, layout, report),
+        Scenario::Mixed(options) => scenarios::workloads::mixed(common, options, layout, report),
         Scenario::Idle(options) => scenarios::idle::run(common, options, layout, report),
         Scenario::Nacos(options) => scenarios::nacos::run(common, options, layout, report),
         Scenario::Config(options) => scenarios::config::run(common, options, layout, report),
@@ -94,7 +117,9 @@ fn run(
         Scenario::Journal(options) => scenarios::journal::run(common, options, layout, report),
         Scenario::Cluster(options) => scenarios::cluster::run(common, options, layout, report),
         Scenario::Goals(options) => scenarios::goals::run(common, options, layout, report),
-        Scenario::Yardstick { .. } => unreachable!("it measures nothing"),
+        Scenario::Run(_) | Scenario::Compare(_) | Scenario::Yardstick { .. } => {
+            unreachable!("they have no such report")
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 
 mod bolt;
 mod etcd;
-mod http1;
+pub(crate) mod http1;
 mod http2;
 pub(crate) mod nacos;
 mod nats;

@@ -6,7 +6,7 @@ pub(crate) mod goal;
 mod page;
 mod plot;
 mod scale;
-mod table;
+pub(crate) mod table;
 
 use std::fs;
 use std::io;
@@ -32,6 +32,8 @@ pub(crate) struct Report {
     notes: Vec<String>,
     /// Whether only correctness is checked, not the reliability of the measurements.
     checks_only: bool,
+    /// What the page says if there is no problem.
+    verdict: &'static str,
 }
 
 /// A key figure, shown at the top of the page.
@@ -50,6 +52,22 @@ struct Chapter {
     plots: Vec<Plot>,
 }
 
+impl Chapter {
+    /// The title with the scenario's current name. In JSON it is a key, which cannot change.
+    fn heading(&self) -> String {
+        let mut names = [
+            ("box:", "capacity:"),
+            ("curious:", "listings:"),
+            ("deaf:", "stalled:"),
+            ("apart:", "scaling:"),
+        ]
+        .into_iter();
+        let renamed = names
+            .find_map(|(alias, name)| Some(format!("{name}{}", self.title.strip_prefix(alias)?)));
+        renamed.unwrap_or_else(|| self.title.clone())
+    }
+}
+
 impl Report {
     /// Creates an empty report.
     pub(crate) fn new(environment: Json, checks_only: bool) -> Self {
@@ -61,6 +79,26 @@ impl Report {
             problems: Vec::new(),
             notes: Vec::new(),
             checks_only,
+            verdict: if checks_only {
+                "Valid: every list was right. With --check, the timings may be unreliable."
+            } else {
+                "Valid: every list was right, and the load generator was not the limit."
+            },
+        }
+    }
+
+    /// Creates the report of a run that is already judged.
+    pub(crate) fn with_verdict(
+        environment: Json,
+        verdict: &'static str,
+        problems: Vec<String>,
+        notes: Vec<String>,
+    ) -> Self {
+        Self {
+            verdict,
+            problems,
+            notes,
+            ..Self::new(environment, false)
         }
     }
 
@@ -169,18 +207,36 @@ impl Report {
                 .for_each(|(name, fact)| println!("{name}: {}", table::format_cell(fact)));
         }
         for chapter in &self.chapters {
-            println!("\n{}", chapter.title);
+            println!("\n{}", chapter.heading());
             chapter.table.print();
         }
-        if !self.goals.is_empty() {
-            println!("\nnumbers to reach");
-            self.goals_table().print();
+        let figures = self.key_figures();
+        if !figures.rows.is_empty() {
+            println!("\nkey figures");
+            figures.print();
         }
         for note in &self.notes {
             println!("note: {note}");
         }
         for problem in &self.problems {
             println!("INVALID: {problem}");
+        }
+    }
+
+    /// The goals that were measured. Only the JSON has the others, and the bounds.
+    fn key_figures(&self) -> Table {
+        let measured = self
+            .goals
+            .iter()
+            .filter(|it| matches!(it.measured, Measured::Figure(_)));
+        let rows = measured.map(|it| {
+            it.row()
+                .into_iter()
+                .filter(|(name, _)| name.starts_with("measure"))
+                .collect()
+        });
+        Table {
+            rows: rows.collect(),
         }
     }
 

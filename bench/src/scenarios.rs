@@ -2,7 +2,6 @@
 
 pub(crate) mod apart;
 pub(crate) mod burst;
-pub(crate) mod churn;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod cores;
@@ -15,8 +14,9 @@ pub(crate) mod full;
 pub(crate) mod goals;
 pub(crate) mod idle;
 pub(crate) mod journal;
-pub(crate) mod mixed;
 pub(crate) mod nacos;
 pub(crate) mod neighbours;
 pub(crate) mod publish;
+pub(crate) mod run;
 pub(crate) mod storm;
+pub(crate) mod workloads;

@@ -3,12 +3,14 @@
 //! The load generator fails if a push is wrong or lost, a registration is refused, or a connection
 //! is closed.
 
+mod support;
+
 use std::io::{BufRead, BufReader};
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::sync::OnceLock;
+use std::process::{Command, Stdio};
 
 use serde_json::Value as Json;
+
+use support::{Server, binary};
 
 #[test]
 fn a_change_reaches_every_subscriber() {
@@ -462,16 +464,6 @@ fn a_running_nacos_server_is_loaded_through_either_of_its_ports() {
     }
 }
 
-/// A server that is killed on drop.
-struct Server(Child);
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
 fn an_unfinished_run_is_invalid() {
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -537,38 +529,4 @@ fn result(arguments: &[&str]) -> Json {
     assert!(result["environment"]["kernel"].is_string(), "{result}");
     assert_eq!(result["valid"], true);
     result
-}
-
-/// Returns `ROLLCALL_BINARY`, or builds the server once with this test's profile, so that tests do
-/// not wait for each other's cargo lock.
-fn binary() -> &'static PathBuf {
-    static BINARY: OnceLock<PathBuf> = OnceLock::new();
-    BINARY.get_or_init(|| {
-        if let Some(binary) = std::env::var_os("ROLLCALL_BINARY") {
-            return binary.into();
-        }
-        let bench = PathBuf::from(env!("CARGO_BIN_EXE_rollcall-bench"));
-        let profile = bench.parent().expect("a folder of executables");
-        let name = match profile.file_name().and_then(|name| name.to_str()) {
-            Some("debug") | None => "dev",
-            Some(name) => name,
-        };
-        let built = Command::new(env!("CARGO"))
-            .args([
-                "build",
-                "--quiet",
-                "--workspace",
-                "--bin",
-                "rollcall",
-                "--examples",
-                "--profile",
-                name,
-                "--target-dir",
-            ])
-            .arg(profile.parent().expect("the target folder"))
-            .status()
-            .expect("cargo runs");
-        assert!(built.success(), "the server does not build: {built}");
-        profile.join("rollcall")
-    })
 }

@@ -47,6 +47,13 @@ fn a_package_serves_once_installed_and_keeps_its_data_until_purged() {
     subscriber.register_ok(&Registration::new("service", "subscriber").subscribe("global"));
     subscriber.list_of(&["here"]);
 
+    let loaded = host.shell("rollcall-bench run --nodes 1 --clients 5 --services 2 --duration 1");
+    assert!(
+        loaded
+            .expect("it starts the installed server")
+            .contains("every list was right")
+    );
+
     let is_there = |path| host.path(path).exists();
     host.run("dpkg", &["--remove", "rollcall"])
         .expect("dpkg succeeds");

@@ -36,6 +36,7 @@ const ORDER: [(&str, &[&str]); 4] = [
         &[
             "scenarios",
             "args",
+            "load",
             "peers",
             "yardstick",
             "harness",

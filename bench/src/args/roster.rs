@@ -26,7 +26,7 @@ impl ServerSelection {
     /// first is not installed.
     pub(crate) fn new(args: &Args) -> io::Result<Self> {
         let mut common = args.common.clone();
-        let first = common.target.is_none().then_some(common.spawn);
+        let first = common.target.is_empty().then_some(common.spawn);
         let requested = || first.into_iter().chain(args.common.vs.iter().copied());
         if !matches!(
             args.scenario,

@@ -224,11 +224,6 @@ impl Clients {
         Ok(())
     }
 
-    /// Closes a connection from the client side.
-    pub(crate) fn close(&mut self, connection: usize) {
-        self.connections[connection].stream = None;
-    }
-
     /// Pauses or resumes reading from a connection.
     pub(crate) fn set_reading(&mut self, connection: usize, on: bool) -> io::Result<()> {
         let flags = if on {

@@ -5,6 +5,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustix::fs::statfs;
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
@@ -32,6 +33,7 @@ pub(crate) struct CpuLayout {
     pub(crate) dedicated: Option<DedicatedCpus>,
     /// The number of CPUs available to this process.
     pub(crate) cpus: usize,
+    cpus_per_server: Option<usize>,
 }
 
 /// Two CPUs for each side.
@@ -46,9 +48,7 @@ impl CpuLayout {
     /// Picks the first two CPUs available to this process. Both sides share the CPU if there is
     /// only one.
     pub(crate) fn of_this_host() -> io::Result<Self> {
-        let allowed = sched_getaffinity(None)?;
-        let cpus = (0..CpuSet::MAX_CPU).filter(|&cpu| allowed.is_set(cpu));
-        let cpus: Vec<_> = cpus.collect();
+        let cpus = allowed_cpus()?;
         let server = *cpus.first().expect("this thread runs somewhere");
         let dedicated = cpus
             .first_chunk()
@@ -62,6 +62,7 @@ impl CpuLayout {
             client: cpus.get(1).copied().unwrap_or(server),
             dedicated,
             cpus: cpus.len(),
+            cpus_per_server: None,
         })
     }
 
@@ -84,14 +85,44 @@ impl CpuLayout {
         }
     }
 
+    /// Returns a layout in which the load generator uses every CPU, and each server gets the next `cpus` in turn.
+    /// Otherwise all nodes would pin their first core to the same CPU.
+    pub(crate) fn spread(self, cpus: usize) -> Self {
+        Self {
+            cpus_per_server: Some(cpus.clamp(1, self.cpus)),
+            ..self
+        }
+    }
+
     /// Runs `work` on the server's CPUs, so that child processes inherit them, then returns to the
     /// client's CPU.
     pub(crate) fn on_server<R>(self, work: impl FnOnce() -> R) -> io::Result<R> {
+        static TAKEN: AtomicUsize = AtomicUsize::new(0);
+        if let Some(count) = self.cpus_per_server {
+            let allowed = allowed_cpus()?;
+            pin_to(
+                allowed
+                    .iter()
+                    .copied()
+                    .cycle()
+                    .skip(TAKEN.fetch_add(count, Ordering::Relaxed))
+                    .take(count),
+            )?;
+            let done = work();
+            return pin_to(allowed.into_iter()).map(|()| done);
+        }
         pin_to(std::iter::once(self.server).chain(self.second))?;
         let done = work();
         pin(self.client)?;
         Ok(done)
     }
+}
+
+fn allowed_cpus() -> io::Result<Vec<usize>> {
+    let allowed = sched_getaffinity(None)?;
+    Ok((0..CpuSet::MAX_CPU)
+        .filter(|&cpu| allowed.is_set(cpu))
+        .collect())
 }
 
 /// Pins this thread, and the threads and processes it starts later, to one CPU.
@@ -185,7 +216,7 @@ pub(crate) fn environment(layout: CpuLayout, priority: &str, descriptors: u64) -
         "cpu": cpu,
         "cpus": layout.cpus,
         "kernel": first_line("/proc/sys/kernel/osrelease"),
-        "pinning": format!("server on CPU {}, load generator on CPU {}", layout.server, layout.client),
+        "pinning": layout.cpus_per_server.is_none().then(|| format!("server on CPU {}, load generator on CPU {}", layout.server, layout.client)),
         "priority": priority,
         "load_average_before": load_average(),
         "descriptors": descriptors,
@@ -196,9 +227,17 @@ pub(crate) fn environment(layout: CpuLayout, priority: &str, descriptors: u64) -
     })
 }
 
-/// Returns the command line without the program's directory.
+/// Returns the command line without the program's directory, and without the key.
 fn command_line() -> String {
-    let arguments = std::env::args().skip(1);
+    let all = Vec::from_iter(std::env::args_os().map(|it| it.to_string_lossy().into_owned()));
+    let arguments = all
+        .iter()
+        .zip(all.iter().skip(1))
+        .map(|(previous, it)| match it {
+            _ if previous == "--key" => "***".to_owned(),
+            _ if it.starts_with("--key=") => "--key=***".to_owned(),
+            _ => it.clone(),
+        });
     std::iter::once("rollcall-bench".to_owned())
         .chain(arguments)
         .collect::<Vec<_>>()
@@ -211,11 +250,16 @@ fn first_line(path: &str) -> String {
         .unwrap_or_else(|error| error.to_string())
 }
 
-/// Runs a program in the source directory and returns its output, or `None` if it fails.
+/// Runs a program in the source directory, if that exists, and returns its output, or `None` if it fails.
 fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR"));
     let output = Command::new(program)
         .args(arguments)
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .current_dir(if source.exists() {
+            source
+        } else {
+            Path::new("/")
+        })
         .output()
         .ok()?;
     let line = String::from_utf8(output.stdout).ok()?;

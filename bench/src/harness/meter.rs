@@ -61,9 +61,17 @@ impl Meter {
 
     /// Starts measuring several servers that share the work.
     pub(crate) fn of_all<'a>(targets: impl IntoIterator<Item = &'a Target>) -> Self {
-        let ids = targets.into_iter().map(Target::pid);
+        Self::of_pids(targets.into_iter().map(Target::pid).collect())
+    }
+
+    /// The same for processes, if they are known.
+    pub(crate) fn of_pids(pids: Option<Vec<u32>>) -> Self {
         Self {
-            server: ids.map(|id| Some((id?, ThreadTimes::of(id?)))).collect(),
+            server: pids.map(|all| {
+                all.into_iter()
+                    .map(|id| (id, ThreadTimes::of(id)))
+                    .collect()
+            }),
             client: ThreadTimes::of(std::process::id()),
             start: Instant::now(),
         }
@@ -145,7 +153,7 @@ impl Window {
     }
 
     /// The CPU demand of the load generator's busiest thread, which can use at most one CPU.
-    fn client_demand(&self) -> f64 {
+    pub(crate) fn client_demand(&self) -> f64 {
         self.share(self.client.busiest)
     }
 

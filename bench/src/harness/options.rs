@@ -1,19 +1,26 @@
 //! The command-line options that every scenario accepts.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::harness::endpoint::Endpoint;
 use crate::harness::kind::Kind;
 use crate::report::goal::{Measured, figure};
 
 /// Options shared by all scenarios.
 #[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Common options")]
 pub(crate) struct CommonOptions {
-    /// Measure a running server instead of starting one.
-    #[arg(long, global = true, value_name = "ADDRESS", conflicts_with = "spawn")]
-    pub(crate) target: Option<SocketAddr>,
+    /// Measure a running server instead of starting one; run, churn and mixed take a comma-separated list of nodes.
+    #[arg(
+        long,
+        global = true,
+        value_name = "HOST[:PORT]",
+        value_delimiter = ',',
+        conflicts_with = "spawn"
+    )]
+    pub(crate) target: Vec<Endpoint>,
     /// The server to start.
     #[arg(long, global = true, default_value = "rollcall")]
     pub(crate) spawn: Kind,

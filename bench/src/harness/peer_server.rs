@@ -33,6 +33,11 @@ struct Probe {
 
 /// Returns the installed version, or the reason the server is unavailable.
 pub(crate) fn installed(kind: Kind) -> io::Result<Result<String, String>> {
+    if !script(kind).exists() {
+        return Ok(Err(
+            "only a source checkout can start it; use --target".to_owned()
+        ));
+    }
     let output = Command::new(script(kind)).arg("check").output()?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
     Ok(if output.status.success() {

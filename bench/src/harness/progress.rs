@@ -4,7 +4,8 @@
 
 use std::cell::Cell;
 use std::fmt::Display;
-use std::io::{IsTerminal, stderr};
+use std::io::{IsTerminal, Write, stderr};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
@@ -72,6 +73,35 @@ impl Drop for Progress {
     fn drop(&mut self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
+        }
+    }
+}
+
+/// One line of live progress, cleared on drop.
+#[derive(Debug)]
+pub(crate) struct StatusLine {
+    spinner: ProgressBar,
+    printed_at: Mutex<Instant>,
+}
+
+impl StatusLine {
+    pub(crate) fn new() -> Self {
+        Self {
+            spinner: ProgressBar::new_spinner(),
+            printed_at: Mutex::new(Instant::now()),
+        }
+    }
+
+    pub(crate) fn show(&self, status: String) {
+        if !self.spinner.is_hidden() {
+            self.spinner.set_message(status);
+            self.spinner.tick();
+        } else if let Ok(mut printed_at) = self.printed_at.lock()
+            && printed_at.elapsed() >= LINE_INTERVAL
+        {
+            // A closed pipe must not prevent the cleanup.
+            let _ = writeln!(stderr(), "{status}");
+            *printed_at = Instant::now();
         }
     }
 }

@@ -16,11 +16,12 @@ use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal
 use tempfile::TempDir;
 
 use crate::harness::clients::Address;
+use crate::harness::endpoint::BOLT_PORT;
 use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
 use crate::harness::options::CommonOptions;
 use crate::harness::peer_server;
-use crate::harness::process;
+use crate::harness::{process, wire};
 
 pub(crate) use metrics::Metrics;
 pub(crate) use start::Startup;
@@ -78,8 +79,11 @@ impl Target {
 
     /// Returns the server under test.
     pub(crate) fn first(common: &CommonOptions, layout: CpuLayout) -> io::Result<Self> {
-        match common.target {
-            Some(address) => Ok(Self::running(common.spawn, address)),
+        match common.target.first() {
+            Some(endpoint) => {
+                wire::enter_new_namespace();
+                Ok(Self::running(common.spawn, endpoint.socket(BOLT_PORT)))
+            }
             None => Self::start(common.spawn, layout, common.cores),
         }
     }
@@ -319,11 +323,14 @@ impl Starting {
     }
 }
 
-/// Creates a data directory next to the executable. The system's temporary directory may be tmpfs,
+/// Creates a data directory in the build folder, or else in `TMPDIR` or `/var/tmp`. `/tmp` may be tmpfs,
 /// where the journal would cost nothing.
 pub(crate) fn data_directory() -> io::Result<TempDir> {
-    let this = std::env::current_exe()?;
-    let here = this.parent().unwrap_or(Path::new("."));
+    let here = build_folder().unwrap_or_else(|| {
+        std::env::var_os("TMPDIR")
+            .unwrap_or_else(|| "/var/tmp".into())
+            .into()
+    });
     tempfile::Builder::new()
         .prefix("bench-data-")
         .tempdir_in(here)
@@ -340,7 +347,8 @@ struct ChildProcess(Child);
 
 impl ChildProcess {
     fn spawn(mut command: Command, layout: CpuLayout) -> io::Result<Self> {
-        command.stdin(Stdio::null());
+        // Ctrl-C must not reach it before the clients have cleaned up.
+        command.stdin(Stdio::null()).process_group(0);
         kill_on_parent_exit(&mut command);
         Ok(Self(layout.on_server(|| command.spawn())??))
     }
@@ -481,7 +489,7 @@ fn yardstick(kind: Kind) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Returns `ROLLCALL_BINARY`, or builds the server with this program's profile, which can take
+/// Returns `ROLLCALL_BINARY` or the installed server. In a checkout, builds it with this program's profile, which can take
 /// minutes. It is built only once, so all servers of a run use the same build.
 pub(crate) fn binary() -> io::Result<PathBuf> {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
@@ -504,9 +512,29 @@ fn profile_of(folder: &Path) -> &str {
     }
 }
 
+/// The folder of this program, if cargo has put it there.
+pub(crate) fn build_folder() -> Option<PathBuf> {
+    let folder = std::env::current_exe().ok()?.parent()?.to_owned();
+    (folder.join(".cargo-lock").exists() && Path::new(env!("CARGO_MANIFEST_DIR")).exists())
+        .then_some(folder)
+}
+
+fn installed() -> io::Result<PathBuf> {
+    let (beside, path) = (
+        std::env::current_exe()?.with_file_name("rollcall"),
+        std::env::var_os("PATH").unwrap_or_default(),
+    );
+    let mut candidates =
+        std::iter::once(beside).chain(std::env::split_paths(&path).map(|it| it.join("rollcall")));
+    candidates.find(|it| it.is_file()).ok_or_else(|| {
+        io::Error::other("rollcall is not installed; set ROLLCALL_BINARY, or use --target")
+    })
+}
+
 fn build() -> io::Result<PathBuf> {
-    let this = std::env::current_exe()?;
-    let here = this.parent().map(PathBuf::from).unwrap_or_default();
+    let Some(here) = build_folder() else {
+        return installed();
+    };
     let profile = profile_of(&here);
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let built = Command::new(cargo)

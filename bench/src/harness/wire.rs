@@ -1,8 +1,9 @@
 //! Prepared Bolt requests and expected pushes, so that the load generator's inner loop neither
 //! encodes nor decodes.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::iter;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
 use rollcall_core::protocol::bolt::{Frame, Head, Kind, Protocol, Status};
@@ -26,6 +27,24 @@ const REQUEST_ID_AT: usize = 5;
 /// Length of a canonical UUID, the form of all registration ids.
 const REGISTER_ID_LEN: usize = 36;
 
+/// The number in the name of the current namespace, or 0 for the default one.
+static NAMESPACE: AtomicU32 = AtomicU32::new(0);
+
+/// Returns a random number other than 0.
+pub(crate) fn random_id() -> u32 {
+    (RandomState::new().hash_one(0) as u32).max(1)
+}
+
+/// Gives all later registrations a new namespace. A running server remembers the ids and versions of earlier measurements.
+pub(crate) fn enter_new_namespace() {
+    NAMESPACE.store(random_id(), Ordering::Relaxed);
+}
+
+fn namespace() -> Option<String> {
+    let number = NAMESPACE.load(Ordering::Relaxed);
+    (number != 0).then(|| format!("bench-{number:08x}"))
+}
+
 /// Returns a registration id in UUID form that is unique for each `kind` and `number`.
 pub(crate) fn register_id(kind: u16, number: usize) -> String {
     // Real ids are random, so scramble the prefix to avoid a sorted order.
@@ -47,6 +66,7 @@ pub(crate) struct Registration {
 impl Registration {
     fn base(&self) -> BaseRegister<'_> {
         BaseRegister {
+            instance_id: namespace().map(Into::into),
             zone: Some(ZONE.into()),
             app_name: Some(APP.into()),
             data_id: Some(self.data_id.as_str().into()),
@@ -96,7 +116,7 @@ pub(crate) fn heartbeat(request_id: u32, out: &mut Vec<u8>) {
     Head::heartbeat(Protocol::V1, request_id).write(out, |_| {});
 }
 
-fn head(request_id: u32, class: &str) -> Head<'_> {
+pub(crate) fn head(request_id: u32, class: &str) -> Head<'_> {
     Head::request(Protocol::V1, request_id, TIMEOUT_MS, class)
 }
 
@@ -177,7 +197,7 @@ pub(crate) fn push_content(
 }
 
 fn push_prefix(data_id: &str, register_id: &str, version: i64) -> Vec<u8> {
-    let id = DataInfoId::new(data_id, "", GROUP);
+    let id = DataInfoId::new(data_id, &namespace().unwrap_or_default(), GROUP);
     let prefix = Prefix {
         data_info_id: &id,
         segment: "DefaultDataCenter",

@@ -5,7 +5,7 @@
 
 pub(crate) mod config;
 mod connection;
-mod payload;
+pub(crate) mod payload;
 mod rates;
 
 use std::io;

@@ -4,10 +4,9 @@
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value as Json;
 
-use super::figures::format_number;
 use super::glossary::{GLOSSARY, meaning};
-use super::table::{self, Table};
-use super::{Chapter, Goal, Headline, Measured, Report};
+use super::table::{self, Table, cell, heading};
+use super::{Chapter, Headline, Report};
 
 const STYLE: &str = include_str!("page.css");
 /// The number of style sheet colors for series other than Rollcall and the baselines.
@@ -57,14 +56,10 @@ fn fact(report: &Report, name: &str) -> String {
 fn verdict(report: &Report) -> Markup {
     html! {
         @if report.is_valid() {
-            p.verdict.valid {
-                "Valid: every push was complete, versions only grew, nothing was refused or cut"
-                @if report.checks_only { ". Whether the figures can be trusted was not asked (" code { "--check" } ")." }
-                @else { ", and the load generator was not the limit." }
-            }
+            p.verdict.valid { (report.verdict) }
         } @else {
             div.verdict.invalid {
-                strong { "Invalid: do not quote these figures." }
+                strong { "Invalid: the run has failed." }
                 ul { @for problem in &report.problems { li { (problem) } } }
             }
         }
@@ -93,46 +88,22 @@ fn headlines(headlines: &[Headline]) -> Markup {
 }
 
 fn goals(report: &Report) -> Markup {
-    let met = |goal: &Goal| format!("met {}", goal.met().replace(' ', "-"));
+    let table = report.key_figures();
     html! {
-        @if !report.goals.is_empty() {
-            section {
-                h2 { "Numbers to reach" }
-                div.wide { table.goals {
-                    thead { tr { th { "measure" } th { "measured" } th { "must" } th { "stretch" } th { "met" } } }
-                    tbody { @for goal in &report.goals {
-                        @let row = goal.row();
-                        tr {
-                            th { (goal.measure) }
-                            td class=(measured(goal)) { (table::format_cell(&row["measured"])) }
-                            td { (table::format_cell(&row["must"])) }
-                            td { (table::format_cell(&row["stretch"])) }
-                            td { span class=(met(goal)) { (goal.met()) } }
-                        }
-                    } }
-                } }
-            }
+        @if !table.rows.is_empty() {
+            section { h2 { "Key figures" } (rows(&table)) }
         }
-    }
-}
-
-/// Returns the CSS class of a goal's result. Values are emphasized, reasons for missing values are
-/// not.
-fn measured(goal: &Goal) -> &'static str {
-    match goal.measured {
-        Measured::Figure(_) => "figure",
-        Measured::Missing(_) | Measured::NotHere(_) => "reason",
     }
 }
 
 fn chapter(chapter: &Chapter, colour: &dyn Fn(&str) -> String) -> Markup {
     html! {
         section {
-            h2 { (chapter.title) }
+            h2 { (chapter.heading()) }
             @if !chapter.plots.is_empty() {
                 div.plots { @for plot in &chapter.plots { (plot.draw(colour)) } }
             }
-            (rows(&chapter.table))
+            @if !chapter.table.rows.is_empty() { (rows(&chapter.table)) }
         }
     }
 }
@@ -162,29 +133,6 @@ fn rows(table: &Table) -> Markup {
 fn is_text(table: &Table, column: &str) -> bool {
     let first = table.rows.first().and_then(|row| row.get(column));
     first.is_some_and(Json::is_string)
-}
-
-/// Formats a column or environment key as a heading.
-fn heading(name: &str) -> String {
-    let words = name.split('_').map(|word| match word {
-        "us" => "µs",
-        "mib" => "MiB",
-        "cpu" => "CPU",
-        "cpus" => "CPUs",
-        word => word,
-    });
-    words.collect::<Vec<_>>().join(" ")
-}
-
-fn cell(value: &Json) -> String {
-    match value {
-        Json::Null => "–".to_owned(),
-        Json::Number(number) => number
-            .as_f64()
-            .map_or_else(|| number.to_string(), format_number),
-        Json::Array(values) => values.iter().map(cell).collect::<Vec<_>>().join("  "),
-        other => table::format_cell(other),
-    }
 }
 
 fn environment(report: &Report) -> Markup {
@@ -236,7 +184,16 @@ fn names(report: &Report) -> Vec<&str> {
 /// Returns the CSS class of a series. A name has the same color throughout the page.
 fn colour(names: &[&str], name: &str) -> String {
     let place = names.iter().position(|other| *other == name).unwrap_or(0);
-    own_class(name).map_or_else(|| format!("series s{}", place % COLOURS), str::to_owned)
+    own_class(name).map_or_else(
+        || {
+            format!(
+                "series s{}{}",
+                place % COLOURS,
+                ["", " dashed"][place / COLOURS % 2]
+            )
+        },
+        str::to_owned,
+    )
 }
 
 /// Returns the fixed CSS class, if any: Rollcall is highlighted and baselines are muted.

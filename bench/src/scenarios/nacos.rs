@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::args::{Fanout, Nacos};
+use crate::harness::endpoint::NACOS_HTTP_PORT;
 use crate::harness::host::CpuLayout;
 use crate::harness::kind::Kind;
 use crate::harness::options::CommonOptions;
@@ -42,7 +43,7 @@ pub(crate) fn run(
     layout: CpuLayout,
     report: &mut Report,
 ) -> io::Result<()> {
-    if let Some(address) = common.target {
+    if let Some(address) = common.target.first().map(|it| it.socket(NACOS_HTTP_PORT)) {
         return measure_running(address, common, options, layout, report);
     }
     let measured = measure(common, options, layout, report);
@@ -96,7 +97,7 @@ fn measure_running(
     };
     let grpc = SocketAddr::new(address.ip(), grpc_port);
     let common = &CommonOptions {
-        target: Some(grpc),
+        target: vec![grpc.into()],
         spawn: Kind::RunningNacos,
         ..common.clone()
     };

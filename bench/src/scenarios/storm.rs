@@ -52,13 +52,12 @@ pub(crate) fn run(
 ) -> io::Result<()> {
     let progress = Progress::new("storm", common.rounds);
     let services = services(options);
-    let frames: Vec<_> = (0..options.clients)
-        .map(|client| client_frames(client, services))
-        .collect();
     let mut servers: Vec<ServerResults> = Vec::new();
     for round in 0..common.rounds {
         progress.begin(format_args!("round {}", round + 1));
         for (index, target) in Target::all(common, layout)?.into_iter().enumerate() {
+            let frames =
+                Vec::from_iter((0..options.clients).map(|client| client_frames(client, services)));
             let deployment = Deployment::new(target.kind, options.clients, services);
             let meter = Meter::start(&target);
             let storm = storm(&target, deployment, &frames)?;

@@ -5,7 +5,7 @@
 pub(crate) struct Metrics(String);
 
 impl Metrics {
-    pub(super) fn new(text: String) -> Self {
+    pub(crate) fn new(text: String) -> Self {
         Self(text)
     }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value as Json, json};
 
-use super::payload::{self, REQUEST_ID, SUCCESS};
+use super::payload::{self, SUCCESS};
 use crate::peers::http2::{
     ACK, DATA, END_STREAM, Frame, GO_AWAY, HEADERS, PING, RESET, SETTINGS, call, first_message,
     frame, message, preface,
@@ -135,7 +135,12 @@ impl Connection {
             if kind == b"SetupAckRequest" {
                 self.on_set_up(out);
             } else {
-                acknowledge(kind, body, out);
+                message(
+                    PUSH_STREAM,
+                    &payload::acknowledgement(kind, body),
+                    false,
+                    out,
+                );
                 on_message(kind, body);
             }
             rest = &rest[len..];
@@ -197,16 +202,6 @@ fn join<'a>(partial: &'a mut Vec<u8>, data: &'a [u8]) -> &'a [u8] {
     }
     partial.extend_from_slice(data);
     partial
-}
-
-/// Appends the response to a request of the server.
-fn acknowledge(kind: &[u8], request: &[u8], out: &mut Vec<u8>) {
-    let name = kind.strip_suffix(b"Request").unwrap_or(kind);
-    let kind = [str::from_utf8(name).unwrap_or_default(), "Response"].concat();
-    let start = br#"{"resultCode":200,"errorCode":0,"success":true,"requestId":""#;
-    let id = payload::strings(&REQUEST_ID, request).next();
-    let json = [&start[..], id.unwrap_or_default(), &b"\"}"[..]].concat();
-    message(PUSH_STREAM, &payload::encode(&kind, &json), false, out);
 }
 
 #[cfg(test)]

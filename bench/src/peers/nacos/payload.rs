@@ -14,8 +14,9 @@ const LENGTH_DELIMITED: u8 = 2;
 /// What precedes a value in a JSON body. Building a searcher costs more than a search.
 pub(super) type Marker = LazyLock<Finder<'static>>;
 
-pub(super) static REQUEST_ID: Marker = Marker::new(|| Finder::new(r#""requestId":""#));
-pub(super) static SUCCESS: Marker = Marker::new(|| Finder::new(r#""resultCode":200"#));
+pub(crate) static MD5: Marker = Marker::new(|| Finder::new(r#""md5":""#));
+static REQUEST_ID: Marker = Marker::new(|| Finder::new(r#""requestId":""#));
+pub(crate) static SUCCESS: Marker = Marker::new(|| Finder::new(r#""resultCode":200"#));
 /// The metadata entry that carries the published value.
 pub(super) static TEXT: Marker = Marker::new(|| Finder::new(r#""text":""#));
 
@@ -25,7 +26,7 @@ pub(super) fn after<'a>(marker: &Marker, body: &'a [u8]) -> Option<&'a [u8]> {
 }
 
 /// The strings that follow a marker. They must have no escaped quote.
-pub(super) fn strings<'a>(
+pub(crate) fn strings<'a>(
     marker: &'static Marker,
     mut body: &'a [u8],
 ) -> impl Iterator<Item = &'a [u8]> {
@@ -40,18 +41,51 @@ pub(super) fn strings<'a>(
 /// Encodes a Nacos `Payload`. Field 2 is the metadata, with the type in its field 3. Field 3 is the
 /// body, with the JSON in its field 2.
 pub(super) fn encode(kind: &str, json: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(kind.len() + json.len() + 16);
-    for (outer, inner, bytes) in [(2, 3, kind.as_bytes()), (3, 2, json)] {
+    encode_with_token(kind, json, None)
+}
+
+/// The same with an access token, which is an entry of the map in field 7 of the metadata.
+pub(crate) fn encode_with_token(kind: &str, json: &[u8], token: Option<&str>) -> Vec<u8> {
+    let headers = token
+        .map(|it| {
+            field(
+                7,
+                &[field(1, b"accessToken"), field(2, it.as_bytes())].concat(),
+            )
+        })
+        .unwrap_or_default();
+    let mut out = Vec::with_capacity(kind.len() + headers.len() + json.len() + 16);
+    for (outer, inner, bytes, rest) in [(2, 3, kind.as_bytes(), &headers[..]), (3, 2, json, &[])] {
         let digits = (bytes.len() | 1).ilog2() as usize / 7 + 1;
-        write_field_header(outer, 1 + digits + bytes.len(), &mut out);
+        write_field_header(outer, 1 + digits + bytes.len() + rest.len(), &mut out);
         write_field_header(inner, bytes.len(), &mut out);
         out.extend_from_slice(bytes);
+        out.extend_from_slice(rest);
     }
     out
 }
 
+fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    write_field_header(number, bytes.len(), &mut out);
+    out.extend_from_slice(bytes);
+    out
+}
+
+/// Encodes the response to a request of the server.
+pub(crate) fn acknowledgement(kind: &[u8], request: &[u8]) -> Vec<u8> {
+    let name = kind.strip_suffix(b"Request").unwrap_or(kind);
+    let kind = [str::from_utf8(name).unwrap_or_default(), "Response"].concat();
+    let start = br#"{"resultCode":200,"errorCode":0,"success":true,"requestId":""#;
+    let id = strings(&REQUEST_ID, request).next();
+    encode(
+        &kind,
+        &[&start[..], id.unwrap_or_default(), &b"\"}"[..]].concat(),
+    )
+}
+
 /// Extracts the type and the JSON body of a payload.
-pub(super) fn decode(payload: &[u8]) -> io::Result<(&[u8], &[u8])> {
+pub(crate) fn decode(payload: &[u8]) -> io::Result<(&[u8], &[u8])> {
     let metadata = find(2, payload)?;
     let body = find(3, payload)?;
     Ok((find(3, metadata)?, find(2, body)?))

@@ -13,22 +13,17 @@ use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use crate::harness::clients::{Address, loopback};
+use crate::harness::endpoint::{BOLT_PORT, GRPC_PORT, NACOS_HTTP_PORT};
 use crate::harness::host::CpuLayout;
 use crate::harness::interrupt;
 use crate::harness::kind::Kind;
 use crate::harness::link_proxy::LinkProxy;
 use crate::harness::target::{self, LaunchSettings, Starting, Target};
 use crate::harness::wire::GROUP;
-pub(super) use spec::NodeSpec;
+pub(in crate::scenarios) use spec::NodeSpec;
 
 /// The `--roles` value for a node with all roles.
 pub(in crate::scenarios) const ALL_ROLES: &str = "session,data,meta";
-/// The default Bolt port.
-const BOLT_PORT: u16 = 9600;
-/// The default Nacos gRPC port.
-const GRPC_PORT: u16 = 9848;
-/// The default Nacos HTTP port.
-const NACOS_HTTP_PORT: u16 = 8848;
 /// The default port for links between nodes.
 const LINK_PORT: u16 = 9614;
 /// The default port for session server discovery.
@@ -91,6 +86,21 @@ impl Nodes {
         let mut nodes = Self::launch(Kind::Rollcall, specs, true, layout)?;
         nodes.settle()?;
         Ok(nodes)
+    }
+
+    /// Starts a standalone node or a cluster, with all roles and all ports.
+    pub(in crate::scenarios) fn start_default(
+        kind: Kind,
+        count: usize,
+        cores: usize,
+        layout: CpuLayout,
+    ) -> io::Result<Self> {
+        let specs = vec![NodeSpec::new(ALL_ROLES).with_all_ports().cores(cores); count];
+        let mut nodes = Self::launch(kind, &specs, count > 1, layout)?;
+        if count > 1 {
+            nodes.settle()?;
+        }
+        nodes.all_ready().map(|()| nodes)
     }
 
     /// Starts one node that is no member of a cluster.
@@ -337,7 +347,7 @@ impl Nodes {
     }
 
     /// Returns the running nodes with their indexes.
-    pub(super) fn running(&self) -> impl Iterator<Item = (usize, &Target)> {
+    pub(in crate::scenarios) fn running(&self) -> impl Iterator<Item = (usize, &Target)> {
         (0..self.count()).filter_map(|number| Some((number, self.up(number)?)))
     }
 

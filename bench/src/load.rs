@@ -1,0 +1,29 @@
+//! The workload engine: SDK-like clients put an open-loop load on a cluster, and check every list.
+//!
+//! ```text
+//! schedule ──commands──► worker threads ──► clients ──links──► cluster
+//!                                           │     └── lists ──► views ──► findings
+//!                                           └── changes ──► ledger ──┘
+//! ```
+//!
+//! A *topic* is a service or a config entry. An entry is modeled as a service with one provider, its
+//! writer, so the same code writes, follows and checks both.
+
+mod client;
+pub(crate) mod cluster;
+mod context;
+pub(crate) mod findings;
+mod ledger;
+mod link;
+mod list;
+pub(crate) mod monitor;
+pub(crate) mod output;
+pub(crate) mod phases;
+mod plan;
+mod probe;
+pub(crate) mod result;
+mod schedule;
+pub(crate) mod tally;
+mod view;
+mod worker;
+pub(crate) mod workload;

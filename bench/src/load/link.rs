@@ -1,0 +1,54 @@
+//! A client's link to the cluster, in any protocol. A link sends each request once; the client repeats it.
+
+mod bolt;
+mod grpc;
+pub(super) mod http;
+mod message;
+mod socket;
+
+use std::rc::Rc;
+
+use super::workload::Protocol;
+use bolt::BoltLink;
+use grpc::GrpcLink;
+use http::HttpLink;
+pub(super) use message::{Driver, Failure, Push, Reply, Request, TIMEOUT, within};
+pub(super) use socket::Dialer;
+
+pub(super) enum Link {
+    Bolt(BoltLink),
+    Grpc(GrpcLink),
+    Http(HttpLink),
+}
+
+impl Link {
+    /// Connects to a node. The link works while its driver is polled, and closes when that is dropped.
+    pub(super) async fn open(
+        dialer: &Rc<Dialer>,
+        protocol: Protocol,
+        node: usize,
+        on_push: impl Fn(Push) + 'static,
+    ) -> Result<(Self, Driver), Failure> {
+        let dialer = Rc::clone(dialer);
+        match protocol {
+            Protocol::Bolt => within(TIMEOUT, BoltLink::open(dialer, node, on_push))
+                .await
+                .map(|(it, driver)| (Self::Bolt(it), driver)),
+            Protocol::Grpc => within(TIMEOUT, GrpcLink::open(dialer, node, on_push))
+                .await
+                .map(|(it, driver)| (Self::Grpc(it), driver)),
+            Protocol::Http => Ok((
+                Self::Http(HttpLink::new(dialer, node)),
+                Box::pin(std::future::pending()),
+            )),
+        }
+    }
+
+    pub(super) async fn call(&self, request: Request<'_>) -> Result<Reply, Failure> {
+        match self {
+            Self::Bolt(link) => within(TIMEOUT, link.call(request)).await,
+            Self::Grpc(link) => within(TIMEOUT, link.call(request)).await,
+            Self::Http(link) => Box::pin(link.call(request)).await,
+        }
+    }
+}

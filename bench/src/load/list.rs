@@ -1,0 +1,134 @@
+//! Finds the instances in a received list. It scans for their marks, because parsing a long list would take longer
+//! than the server needs to send it.
+
+use std::time::Instant;
+
+use memchr::memmem::Finder;
+use serde_json::Value as Json;
+
+use super::plan::Plan;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Mark {
+    pub(super) topic: usize,
+    pub(super) index: usize,
+    pub(super) revision: u32,
+}
+
+/// How a list arrived.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Arrival {
+    pub(super) node: usize,
+    /// `None` for a push.
+    pub(super) requested_at: Option<Instant>,
+    pub(super) at: Instant,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct List {
+    /// The instances that would get calls.
+    pub(super) marks: Vec<Mark>,
+    /// One of them has no mark of this run.
+    pub(super) has_unmarked: bool,
+    pub(super) version: Option<i64>,
+    /// Its protocol has the client discard a list whose version is lower.
+    pub(super) is_discarded_if_older: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Scanner {
+    mark: Finder<'static>,
+    name: Finder<'static>,
+    ip: Finder<'static>,
+    healthy: Finder<'static>,
+    disabled: Finder<'static>,
+    version: Finder<'static>,
+}
+
+impl Scanner {
+    pub(super) fn new(plan: &Plan) -> Self {
+        Self {
+            mark: Finder::new(&plan.mark_prefix()).into_owned(),
+            name: Finder::new(plan.name_prefix()).into_owned(),
+            ip: Finder::new(r#""ip""#),
+            healthy: Finder::new(r#""healthy":true"#),
+            disabled: Finder::new(r#""enabled":false"#),
+            version: Finder::new(r#""lastRefTime":"#),
+        }
+    }
+
+    /// The first topic that a message names.
+    pub(super) fn topic(&self, bytes: &[u8]) -> Option<usize> {
+        number(&mut after(&self.name, bytes).next()?)
+    }
+
+    pub(super) fn marks<'a>(&'a self, bytes: &'a [u8]) -> impl Iterator<Item = Mark> {
+        after(&self.mark, bytes).filter_map(|mut rest| {
+            Some(Mark {
+                topic: number(&mut rest)?,
+                index: number(&mut rest)?,
+                revision: number(&mut rest)?,
+            })
+        })
+    }
+
+    pub(super) fn config(&self, bytes: &[u8]) -> List {
+        let marks = Vec::from_iter(self.marks(bytes));
+        List {
+            has_unmarked: marks.is_empty(),
+            marks,
+            ..List::default()
+        }
+    }
+
+    /// Reads a Nacos list, by itself or inside a gRPC message.
+    pub(super) fn nacos(&self, json: &[u8]) -> List {
+        let version = after(&self.version, json)
+            .next()
+            .and_then(|it| number(&mut it.trim_ascii_start()));
+        let mut list = List {
+            marks: self.marks(json).collect(),
+            version,
+            ..List::default()
+        };
+        let is_everywhere =
+            |finder: &Finder<'_>| finder.find_iter(json).count() == list.marks.len();
+        if is_everywhere(&self.ip)
+            && is_everywhere(&self.healthy)
+            && self.disabled.find(json).is_none()
+        {
+            return list;
+        }
+        let json: Json = serde_json::from_slice(json).unwrap_or_default();
+        let hosts = json.get("serviceInfo").unwrap_or(&json)["hosts"].as_array();
+        list.marks.clear();
+        for host in hosts
+            .into_iter()
+            .flatten()
+            .filter(|it| it["healthy"] != false && it["enabled"] != false)
+        {
+            let mark = host["metadata"]["bench"]
+                .as_str()
+                .and_then(|it| self.marks(it.as_bytes()).next());
+            list.has_unmarked |= mark.is_none();
+            list.marks.extend(mark);
+        }
+        list
+    }
+}
+
+fn after<'a>(finder: &'a Finder<'static>, bytes: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+    finder
+        .find_iter(bytes)
+        .map(move |at| &bytes[at + finder.needle().len()..])
+}
+
+/// Takes a decimal number and the byte after it.
+fn number<T: TryFrom<u64>>(rest: &mut &[u8]) -> Option<T> {
+    let digits = rest.iter().take(19).take_while(|it| it.is_ascii_digit());
+    let (len, value) = digits.fold((0, 0), |(len, value), digit| {
+        (len + 1, value * 10 + u64::from(digit - b'0'))
+    });
+    *rest = rest.get(len + 1..).unwrap_or_default();
+    T::try_from(value).ok().filter(|_| len > 0)
+}

@@ -1,0 +1,244 @@
+//! The course of a run: probe, register, subscribe, measure, wait for the last changes, clean up.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use tokio::sync::oneshot;
+use tokio::task::LocalSet;
+
+use super::cluster::Cluster;
+use super::context::{Run, lock};
+use super::findings::Findings;
+use super::monitor::{self, Samples};
+use super::plan::Plan;
+use super::tally::{Counter, Tally};
+use super::worker::{Order, Workers, runtime};
+use super::workload::{Protocol, Workload};
+use super::{probe, schedule};
+use crate::harness::meter::{Meter, Window};
+use crate::harness::netns::NetnsGuard;
+use crate::harness::progress::StatusLine;
+use crate::harness::{host, interrupt, wire};
+
+/// A phase fails if no operation ends for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Everything that a run has measured.
+pub(crate) struct Outcome {
+    pub(super) run: Arc<Run>,
+    pub(super) started_at: Instant,
+    /// From the start of the measurement until the last response.
+    pub(crate) window: Window,
+    pub(crate) setup: Tally,
+    pub(crate) samples: Samples,
+    pub(crate) findings: Findings,
+    /// Operations that were due while too many others were in progress.
+    pub(crate) skipped: u64,
+    /// Why the run has failed, apart from its findings.
+    pub(crate) problems: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Checks that a workload can run, before any server is started for it.
+pub(crate) fn check(workload: &Workload) -> Result<(), String> {
+    Plan::new(workload.clone(), 0, None).map(drop)
+}
+
+pub(crate) fn execute(
+    workload: Workload,
+    cluster: &Cluster,
+    threads: usize,
+) -> io::Result<Outcome> {
+    // New threads inherit the namespace.
+    let _netns = cluster.netns_pid.map(NetnsGuard::enter).transpose()?;
+    let plan = Plan::new(workload, wire::random_id(), cluster.namespace.as_deref())
+        .map_err(io::Error::other)?;
+    let sockets = plan.clients.iter().map(|it| {
+        if it.protocol == Protocol::Http {
+            4 * cluster.nodes.len()
+        } else {
+            1
+        }
+    });
+    let (needed, limit) = (
+        (sockets.sum::<usize>() + 4 * threads + 32) as u64,
+        host::raise_descriptors(),
+    );
+    if needed > limit {
+        return Err(io::Error::other(format!(
+            "the clients need up to {needed} open files: limit is {limit}; raise it with ulimit -n"
+        )));
+    }
+    let run = Arc::new(Run::new(plan, cluster.clone(), threads));
+    let warnings = LocalSet::new()
+        .block_on(&runtime()?, probe::probe_nodes(&run))
+        .map_err(io::Error::other)?;
+    warnings.iter().for_each(|it| eprintln!("warning: {it}"));
+    thread::scope(|scope| {
+        let phases = Phases {
+            run: &run,
+            workers: Workers::start(scope, &run)?,
+            status: StatusLine::new(),
+        };
+        let outcome = phases.set_up().and_then(|()| phases.measure());
+        let leftover = phases.clean_up();
+        let mut outcome =
+            outcome.inspect_err(|_| leftover.iter().for_each(|it| eprintln!("warning: {it}")))?;
+        outcome.warnings = warnings.into_iter().chain(leftover).collect();
+        Ok(outcome)
+    })
+}
+
+struct Phases<'a> {
+    run: &'a Arc<Run>,
+    workers: Workers,
+    status: StatusLine,
+}
+
+impl Phases<'_> {
+    fn set_up(&self) -> io::Result<()> {
+        let check = || match self.run.denial.get() {
+            Some(reason) => Err(io::Error::other(format!(
+                "the cluster refuses the clients: {reason}; check --key and its permissions"
+            ))),
+            None => interrupt::check(),
+        };
+        for (order, what) in [
+            (Order::Check, "registering"),
+            (Order::Subscribe, "subscribing"),
+        ] {
+            if let pending @ 1.. = self.complete(order, what, check)? {
+                let tally = self.run.take_tally();
+                let cause = tally.most_frequent_error().unwrap_or("no response");
+                return Err(io::Error::other(format!(
+                    "{what} failed with {pending} requests left: {cause}"
+                )));
+            }
+        }
+        self.await_lists()?;
+        self.workers.order(Order::Stall);
+        Ok(())
+    }
+
+    fn measure(&self) -> io::Result<Outcome> {
+        let (run, runtime, setup) = (self.run, runtime()?, self.run.take_tally());
+        let ((ready, is_ready), (stop, is_stopped)) = (oneshot::channel(), oneshot::channel());
+        thread::scope(|scope| {
+            let monitor = scope.spawn(move || {
+                LocalSet::new().block_on(
+                    &runtime,
+                    monitor::watch(run, &self.status, ready, is_stopped),
+                )
+            });
+            let _ = is_ready.blocking_recv();
+            let meter = Meter::of_pids(Some(run.cluster.pids.clone()).filter(|it| !it.is_empty()));
+            let (started_at, mut skipped) = (Instant::now(), 0);
+            let unanswered = self.apply_load(started_at, &mut skipped).and_then(|()| {
+                self.complete(Order::Check, "waiting for responses", interrupt::check)
+            });
+            let window = meter.stop();
+            let mut problems = match unanswered.and_then(|it| self.await_lists().map(|()| it)) {
+                Ok(0) => Vec::new(),
+                Ok(count) => vec![format!("{count} operations were never acknowledged")],
+                Err(error) => vec![format!("the run ended early: {error}")],
+            };
+            self.workers.order(Order::StopConsuming);
+            drop(stop);
+            let (samples, findings) = (
+                monitor.join().expect("it does not panic"),
+                std::mem::take(&mut *lock(&run.findings)),
+            );
+            if let count @ 1.. = samples.total.count(Counter::Abandoned) {
+                problems.push(format!("{count} queries failed at every attempt"));
+            }
+            Ok(Outcome {
+                run: Arc::clone(run),
+                started_at,
+                window,
+                setup,
+                samples,
+                findings,
+                skipped,
+                problems,
+                warnings: Vec::new(),
+            })
+        })
+    }
+
+    /// This thread keeps the time, because the timers of the workers are only exact to a millisecond.
+    fn apply_load(&self, started_at: Instant, skipped: &mut u64) -> io::Result<()> {
+        for (time, (client, operation)) in schedule::operations(&self.run.plan) {
+            sleep_until(started_at + time)?;
+            *skipped += u64::from(!self.workers.submit(client, operation, started_at + time));
+        }
+        sleep_until(started_at + Duration::from_secs_f64(self.run.plan.workload.duration))
+    }
+
+    /// Gives an order, and waits while operations keep ending. Returns the number of those that have not.
+    fn complete(
+        &self,
+        order: Order,
+        what: &str,
+        check: impl Fn() -> io::Result<()>,
+    ) -> io::Result<u64> {
+        self.workers.order(order);
+        let (mut fewest, mut progress_at) = (u64::MAX, Instant::now());
+        loop {
+            check()?;
+            let pending = self.run.pending();
+            if pending < fewest {
+                (fewest, progress_at) = (pending, Instant::now());
+            }
+            if pending == 0 || progress_at.elapsed() > STALL_TIMEOUT {
+                return Ok(pending);
+            }
+            self.status.show(format!("{what}: {pending} left"));
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Waits until every list has every change, or until the checker has reported those that do not.
+    fn await_lists(&self) -> io::Result<()> {
+        let workload = &self.run.plan.workload;
+        let lag = if workload.protocols.weight(Protocol::Http) > 0 {
+            workload.poll_interval
+        } else {
+            0.0
+        };
+        let deadline = Instant::now() + Duration::from_secs_f64(workload.tolerance + lag);
+        loop {
+            let (is_last, behind) = (Instant::now() > deadline, self.workers.order(Order::Check));
+            if behind == 0 || is_last {
+                return Ok(());
+            }
+            self.status.show(format!(
+                "waiting for {behind} lists to have the last changes"
+            ));
+            sleep_until(Instant::now() + 2 * POLL_INTERVAL)?;
+        }
+    }
+
+    /// Returns a warning if something may be left.
+    fn clean_up(&self) -> Option<String> {
+        self.run.is_cleaning_up.store(true, Ordering::Relaxed);
+        self.workers.order(Order::StopConsuming);
+        let plan = &self.run.plan;
+        (!matches!(self.complete(Order::Deregister, "cleaning up", || Ok(())), Ok(0))).then(|| {
+            format!("the cleanup is incomplete: instances will expire, but config entries named {}* may be left in the namespace {}", plan.name_prefix(), plan.namespace)
+        })
+    }
+}
+
+fn sleep_until(deadline: Instant) -> io::Result<()> {
+    loop {
+        interrupt::check()?;
+        match deadline.checked_duration_since(Instant::now()) {
+            Some(left) => thread::sleep(left.min(POLL_INTERVAL)),
+            None => return Ok(()),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! The threads that run the clients. Client n belongs to thread n modulo their number.
+
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::thread::Scope;
+use std::time::{Duration, Instant};
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::LocalSet;
+use tokio::time::MissedTickBehavior;
+
+use super::client::Client;
+use super::context::Run;
+use super::schedule::Operation;
+use super::tally::Timing;
+
+/// A further operation of a thread is skipped and counted.
+const PENDING_MAX: usize = 100_000;
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// What all clients do.
+#[derive(Clone, Copy)]
+pub(super) enum Order {
+    Check,
+    Subscribe,
+    Stall,
+    StopConsuming,
+    Deregister,
+}
+
+enum Command {
+    One {
+        client: usize,
+        operation: Operation,
+        due_at: Instant,
+    },
+    All(Order, oneshot::Sender<usize>),
+}
+
+/// The threads end when this is dropped.
+pub(super) struct Workers {
+    run: Arc<Run>,
+    queues: Vec<mpsc::Sender<Command>>,
+}
+
+impl Workers {
+    /// Starts the clients, which connect and register.
+    pub(super) fn start<'a>(scope: &'a Scope<'a, '_>, run: &'a Arc<Run>) -> io::Result<Self> {
+        let mut queues = Vec::new();
+        for thread in 0..run.threads.len() {
+            let (runtime, (queue, commands)) = (runtime()?, mpsc::channel(PENDING_MAX));
+            let builder = std::thread::Builder::new().name(format!("clients-{thread}"));
+            builder.spawn_scoped(scope, move || {
+                LocalSet::new().block_on(&runtime, serve(run, thread, commands))
+            })?;
+            queues.push(queue);
+        }
+        Ok(Self {
+            run: Arc::clone(run),
+            queues,
+        })
+    }
+
+    /// Returns false if the client's thread has too many operations in progress.
+    pub(super) fn submit(&self, client: usize, operation: Operation, due_at: Instant) -> bool {
+        let thread = client % self.queues.len();
+        self.run.threads[thread].pending() < PENDING_MAX as u64
+            && self.queues[thread]
+                .try_send(Command::One {
+                    client,
+                    operation,
+                    due_at,
+                })
+                .is_ok()
+    }
+
+    /// Returns when all clients have begun to carry out the order, with the number of lists that lack a change.
+    pub(super) fn order(&self, order: Order) -> usize {
+        let ask = |queue: &mpsc::Sender<Command>| {
+            let (reply, answer) = oneshot::channel();
+            let _ = queue.blocking_send(Command::All(order, reply));
+            answer
+        };
+        let answers = Vec::from_iter(self.queues.iter().map(ask));
+        answers
+            .into_iter()
+            .map(|it| it.blocking_recv().expect("the thread runs"))
+            .sum()
+    }
+}
+
+pub(super) fn runtime() -> io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+}
+
+async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Command>) {
+    let threads = run.threads.len();
+    let clients = Vec::from_iter(
+        (thread..run.plan.clients.len())
+            .step_by(threads)
+            .map(|it| Client::start(run, it)),
+    );
+    let mut checks = tokio::time::interval(CHECK_INTERVAL);
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        let command = tokio::select! {
+            command = commands.recv() => command,
+            _ = checks.tick() => {
+                carry_out(Order::Check, &clients);
+                continue;
+            }
+        };
+        match command {
+            Some(Command::One {
+                client,
+                operation,
+                due_at,
+            }) => {
+                run.threads[thread]
+                    .tally()
+                    .record(Timing::GeneratorLag, due_at.elapsed());
+                let client = &clients[client / threads];
+                match operation {
+                    Operation::Change(topic, step) => {
+                        client.providers.change(topic, step, Some(due_at))
+                    }
+                    Operation::Query(topic) => client.query(topic, due_at),
+                    Operation::Reconnect => client.reconnect(due_at),
+                }
+            }
+            Some(Command::All(order, reply)) => _ = reply.send(carry_out(order, &clients)),
+            None => return,
+        }
+    }
+}
+
+fn carry_out(order: Order, clients: &[Rc<Client>]) -> usize {
+    let (now, mut behind) = (Instant::now(), 0);
+    for client in clients {
+        match order {
+            Order::Check => behind += client.check(now),
+            Order::Subscribe => client.subscribe(),
+            Order::Stall => client.stall(),
+            Order::StopConsuming => client.stop_consuming(),
+            Order::Deregister => client.providers.deregister_all(),
+        }
+    }
+    behind
+}
