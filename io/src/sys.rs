@@ -360,6 +360,29 @@ pub(crate) fn set_allowed_cpus(cpus: &[usize]) -> io::Result<()> {
     check(unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &set) }).map(drop)
 }
 
+/// How long ago the last data arrived on a TCP connection, if its peer has closed it since.
+pub(crate) fn silence_of_closed_peer(socket: impl AsFd) -> Option<Duration> {
+    const ESTABLISHED: u8 = 1;
+    // SAFETY: all fields are integers.
+    let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+    let (fd, mut len) = (
+        socket.as_fd().as_raw_fd(),
+        size_of_val(&info) as libc::socklen_t,
+    );
+    // SAFETY: the kernel writes at most `len` bytes to `info`.
+    check(unsafe {
+        libc::getsockopt(
+            fd,
+            libc::IPPROTO_TCP,
+            libc::TCP_INFO,
+            (&raw mut info).cast(),
+            &raw mut len,
+        )
+    })
+    .ok()?;
+    (info.tcpi_state != ESTABLISHED).then(|| Duration::from_millis(info.tcpi_last_data_recv.into()))
+}
+
 /// The CPUs on which this thread may run.
 pub(crate) fn allowed_cpus() -> io::Result<Vec<usize>> {
     // SAFETY: a set of zeroes is an empty set.

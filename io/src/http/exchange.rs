@@ -94,6 +94,13 @@ impl<S: HttpService> Exchanges<'_, S> {
             }
         };
         let body = self.receive(&head, body).await?;
+        // The client may have repeated this change at another node, and made later ones that it would undo.
+        if !head.method.is_safe() && self.transport.is_abandoned() {
+            return Err(HttpRefusal::new(
+                StatusCode::REQUEST_TIMEOUT,
+                "the client closed the connection while its request was waiting",
+            ));
+        }
         let progress = &self.permit.progress;
         if !progress.begin_request(urgency, self.permit.limits()) {
             return Err(HttpRefusal::busy("too many HTTP requests at a time, retry"));

@@ -155,6 +155,10 @@ async fn echo(request: HttpRequest) -> HttpResponse {
             sleep(SHORT_TIMER / 3).await;
             HttpBody::whole("late")
         }
+        "/stall" => {
+            std::thread::sleep(rollcall_core::limits::STALL_THRESHOLD * 5 / 4);
+            HttpBody::empty()
+        }
         "/never" => std::future::pending().await,
         "/refused" => {
             match HttpBody::produced(async |_| Err(Interrupted("nobody there".into()))).await {
@@ -211,6 +215,36 @@ fn a_half_closed_client_gets_its_response() {
     stream.shutdown(Shutdown::Write).expect("a half close");
 
     assert!(read_all(&mut stream).starts_with("HTTP/1.1 200"));
+    server.stop();
+}
+
+#[test]
+fn a_change_is_refused_only_if_its_client_has_closed_during_a_stall() {
+    let server = TestHttpServer::start(HttpLimits::default());
+    for (first, closes, is_refused) in [
+        ("/stall", true, true),
+        ("/stall", false, false),
+        ("/a", true, false),
+    ] {
+        let mut stream = server.connect();
+        let requests = format!(
+            "GET {first} HTTP/1.1\r\nHost: a\r\n\r\nDELETE /b HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
+        );
+
+        stream
+            .write_all(requests.as_bytes())
+            .expect("room in the socket");
+        if closes {
+            stream.shutdown(Shutdown::Write).expect("a half close");
+        }
+
+        let text = read_all(&mut stream);
+        assert_eq!(
+            (text.contains("HTTP/1.1 408"), text.contains("DELETE /b")),
+            (is_refused, !is_refused),
+            "{text}"
+        );
+    }
     server.stop();
 }
 

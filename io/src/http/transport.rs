@@ -27,6 +27,7 @@ use super::{HttpLimits, Urgency};
 use crate::net::ConnectionPermit;
 use crate::runtime::TcpStream;
 use crate::stream::shut_down;
+use crate::sys;
 use crate::tls::{PeerCertificate, PortTls};
 
 /// The most bytes per read.
@@ -271,6 +272,11 @@ pub(super) struct HttpTransport {
 }
 
 impl HttpTransport {
+    /// Whether the client has closed the connection while its request waited for a stalled server.
+    pub(super) fn is_abandoned(&self) -> bool {
+        sys::silence_of_closed_peer(self.stream.borrow().socket()) >= Some(limits::STALL_THRESHOLD)
+    }
+
     /// Whether all output so far has reached the kernel.
     pub(super) fn is_flushed(&self, context: &mut Context<'_>) -> bool {
         let flushed = Pin::new(&mut *self.stream.borrow_mut()).poll_flush(context);
