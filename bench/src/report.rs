@@ -53,18 +53,34 @@ struct Chapter {
 }
 
 impl Chapter {
-    /// The title with the scenario's current name. In JSON it is a key, which cannot change.
-    fn heading(&self) -> String {
-        let mut names = [
-            ("box:", "capacity:"),
-            ("curious:", "listings:"),
-            ("deaf:", "stalled:"),
-            ("apart:", "scaling:"),
-        ]
-        .into_iter();
-        let renamed = names
-            .find_map(|(alias, name)| Some(format!("{name}{}", self.title.strip_prefix(alias)?)));
-        renamed.unwrap_or_else(|| self.title.clone())
+    /// The title for readers. In JSON it is a key, which cannot change.
+    fn heading(&self) -> &str {
+        match self.title.as_str() {
+            "apart: two data cores beside one, each on a CPU of its own" => {
+                "scaling: two data cores against one, on separate CPUs"
+            }
+            "box: killed, and started again" => "capacity: restart after a kill",
+            "box: memory by kind, as the server tells it" => "capacity: reported memory by kind",
+            "box: serving meanwhile, beside an empty server" => {
+                "capacity: a full server against an empty one"
+            }
+            "box: what each takes" => "capacity: memory per item",
+            "cluster: no meta node lives" => "cluster: all meta nodes are down",
+            "curious: pushes, while others list everything" => {
+                "listings: pushes during large HTTP listings"
+            }
+            "deaf: subscribers beside some that never read" => {
+                "stalled: subscribers beside some that never read"
+            }
+            "dns: questions for one service" => "dns: queries for one service",
+            "fanout: servers of others that failed" => "fanout: other servers that failed",
+            "nacos: how soon a client is gone that says nothing" => {
+                "nacos: time to remove a silent client"
+            }
+            "peers: servers of others" => "other servers",
+            "storm: everyone comes at once" => "storm: all clients connect at once",
+            title => title,
+        }
     }
 }
 

@@ -21,16 +21,16 @@ pub(crate) struct CommonOptions {
         conflicts_with = "spawn"
     )]
     pub(crate) target: Vec<Endpoint>,
-    /// The server to start.
+    /// The server to start; run takes rollcall, other, rnacos or sofaregistry.
     #[arg(long, global = true, default_value = "rollcall")]
     pub(crate) spawn: Kind,
-    /// Servers to compare with the first, in alternating rounds.
+    /// Servers to compare with the first, in alternating rounds; not for run.
     #[arg(long, global = true, value_delimiter = ',')]
     pub(crate) vs: Vec<Kind>,
     /// Number of data-plane cores of the server, all sharing one CPU.
     #[arg(long, global = true, default_value_t = 1)]
     pub(crate) cores: usize,
-    /// Number of rounds per server.
+    /// Number of rounds per server; not for run.
     #[arg(long, global = true, default_value_t = 5)]
     pub(crate) rounds: usize,
     /// Write the results to this file as JSON.

@@ -64,8 +64,7 @@ impl Client {
 
     /// Drops the connection without deregistering.
     pub(super) fn reconnect(&self, due_at: Instant) {
-        if self.caller.set_link(None) {
-            self.lost_at.set(Some(due_at));
+        if self.lose_link(due_at) {
             self.must_reconnect.notify_one();
         }
         self.providers.on_disconnect(due_at);
@@ -92,15 +91,26 @@ impl Client {
         self.consumers.take().values().for_each(|it| it.stop());
     }
 
+    /// Returns whether it had one. The reconnect is an operation that must succeed like any other.
+    fn lose_link(&self, at: Instant) -> bool {
+        let had_link = self.caller.set_link(None);
+        if had_link {
+            self.lost_at.set(Some(at));
+            self.caller.dialer.thread().begin();
+        }
+        had_link
+    }
+
     async fn stay_connected(self: Rc<Self>) {
         let (caller, nodes) = (&self.caller, &self.caller.run().cluster.nodes);
         let (mut node, mut failures) = (caller.role().first_node % nodes.len(), 0);
         loop {
             let started_at = Instant::now();
             let ending = self.use_node(node).await;
-            if caller.set_link(None) {
-                self.lost_at.set(Some(Instant::now()));
+            if caller.dialer.is_stalled.get() {
+                return;
             }
+            self.lose_link(Instant::now());
             // Like the SDKs, it follows a redirect only to a server in its list.
             let redirect = ending.as_ref().ok().and_then(|to| {
                 nodes
@@ -112,9 +122,10 @@ impl Client {
             } else {
                 failures + 1
             };
-            if let Err(Failure { reason, is_denial }) = ending {
-                let reason = format!("{}: {reason}", nodes[node].address(caller.role().protocol));
-                caller.dialer.count_error(&Failure { reason, is_denial });
+            if let Err(failure) = ending {
+                caller
+                    .dialer
+                    .count_error(&failure.at(nodes[node].address(caller.role().protocol)));
             }
             // The clients of a lost node spread over the others.
             let stride = if failures == 0 {
@@ -139,6 +150,7 @@ impl Client {
         let link = Rc::new(link);
         caller.set_link(Some(Rc::clone(&link)));
         if let Some(lost_at) = self.lost_at.take() {
+            caller.dialer.thread().end();
             caller.record(Timing::Reconnect, lost_at);
             self.providers.register_again();
             self.consumers.borrow().values().for_each(|it| it.refresh());

@@ -34,7 +34,7 @@ pub(super) struct Run {
 #[repr(align(128))]
 pub(super) struct ThreadState {
     tally: Mutex<Tally>,
-    /// The numbers of changes, queries and first subscriptions that have begun and ended.
+    /// The numbers of changes, queries, reconnects and first subscriptions that have begun and ended.
     begun: AtomicU64,
     ended: AtomicU64,
 }

@@ -38,7 +38,7 @@ pub(super) struct Finding {
     pub(super) until: Instant,
     /// The node that had sent the first consumer its list.
     pub(super) node: Option<usize>,
-    pub(super) consumers: usize,
+    pub(super) times_seen: usize,
     /// It was not corrected by the end of the run.
     pub(super) is_open: bool,
 }
@@ -70,7 +70,7 @@ impl Findings {
             .map(|&it| &mut self.all[it]);
         if let Some(old) = latest.filter(|it| new.from <= it.until) {
             (old.from, old.until) = (old.from.min(new.from), old.until.max(new.until));
-            old.consumers += 1;
+            old.times_seen += 1;
             old.is_open |= new.is_open;
             return;
         }

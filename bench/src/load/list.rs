@@ -4,15 +4,18 @@
 use std::time::Instant;
 
 use memchr::memmem::Finder;
+use rollcall_core::protocol::sofa::ReceivedData;
 use serde_json::Value as Json;
 
-use super::plan::Plan;
+use super::plan::{Plan, address_checksum};
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Mark {
     pub(super) topic: usize,
     pub(super) index: usize,
     pub(super) revision: u32,
+    /// That of the registered address.
+    pub(super) checksum: u32,
 }
 
 /// How a list arrived.
@@ -28,7 +31,7 @@ pub(super) struct Arrival {
 pub(super) struct List {
     /// The instances that would get calls.
     pub(super) marks: Vec<Mark>,
-    /// One of them has no mark of this run.
+    /// One of them has no mark of this run, or not the address that belongs to its mark.
     pub(super) has_unmarked: bool,
     pub(super) version: Option<i64>,
     /// Its protocol has the client discard a list whose version is lower.
@@ -40,6 +43,7 @@ pub(super) struct Scanner {
     mark: Finder<'static>,
     name: Finder<'static>,
     ip: Finder<'static>,
+    port: Finder<'static>,
     healthy: Finder<'static>,
     disabled: Finder<'static>,
     version: Finder<'static>,
@@ -50,7 +54,8 @@ impl Scanner {
         Self {
             mark: Finder::new(&plan.mark_prefix()).into_owned(),
             name: Finder::new(plan.name_prefix()).into_owned(),
-            ip: Finder::new(r#""ip""#),
+            ip: Finder::new(r#""ip":"#),
+            port: Finder::new(r#""port":"#),
             healthy: Finder::new(r#""healthy":true"#),
             disabled: Finder::new(r#""enabled":false"#),
             version: Finder::new(r#""lastRefTime":"#),
@@ -68,6 +73,7 @@ impl Scanner {
                 topic: number(&mut rest)?,
                 index: number(&mut rest)?,
                 revision: number(&mut rest)?,
+                checksum: number(&mut rest)?,
             })
         })
     }
@@ -91,10 +97,8 @@ impl Scanner {
             version,
             ..List::default()
         };
-        let is_everywhere =
-            |finder: &Finder<'_>| finder.find_iter(json).count() == list.marks.len();
-        if is_everywhere(&self.ip)
-            && is_everywhere(&self.healthy)
+        if self.has_addresses(json, &list.marks)
+            && self.healthy.find_iter(json).count() == list.marks.len()
             && self.disabled.find(json).is_none()
         {
             return list;
@@ -107,14 +111,60 @@ impl Scanner {
             .flatten()
             .filter(|it| it["healthy"] != false && it["enabled"] != false)
         {
-            let mark = host["metadata"]["bench"]
-                .as_str()
-                .and_then(|it| self.marks(it.as_bytes()).next());
+            let host = host.to_string().into_bytes();
+            let mark = self
+                .marks(&host)
+                .next()
+                .filter(|&it| self.has_addresses(&host, &[it]));
             list.has_unmarked |= mark.is_none();
             list.marks.extend(mark);
         }
         list
     }
+
+    /// Reads the values of a Bolt list, each of which starts with its address.
+    pub(super) fn bolt(&self, push: &ReceivedData<'_>) -> List {
+        let mut list = List {
+            version: push.version,
+            is_discarded_if_older: true,
+            ..List::default()
+        };
+        for text in push.data.iter().flat_map(|(_, it)| it.texts()) {
+            // A long text has several chunks, and no single payload.
+            let joined = text
+                .filter(|it| it.payload().is_empty())
+                .map(|it| it.to_string_lossy());
+            let mut rest = joined
+                .as_deref()
+                .map(str::as_bytes)
+                .or(text.map(|it| it.payload()))
+                .unwrap_or_default();
+            let checksum = address_checksum(ip(&mut rest), port(rest));
+            let mark = self
+                .marks(rest)
+                .next()
+                .filter(|it| u64::from(it.checksum) == checksum);
+            list.has_unmarked |= mark.is_none();
+            list.marks.extend(mark);
+        }
+        list
+    }
+
+    fn has_addresses(&self, json: &[u8], marks: &[Mark]) -> bool {
+        let ips = after(&self.ip, json)
+            .map(|it| ip(&mut it.get(1..).unwrap_or_default()))
+            .sum();
+        address_checksum(ips, after(&self.port, json).map(port).sum())
+            == address_checksum(marks.iter().map(|it| u64::from(it.checksum)).sum(), 0)
+    }
+}
+
+fn ip(rest: &mut &[u8]) -> u64 {
+    u32::from_be_bytes([(); 4].map(|()| number(rest).unwrap_or(u8::MAX))).into()
+}
+
+fn port(mut text: &[u8]) -> u64 {
+    number::<u16>(&mut text).map_or(0, u64::from)
 }
 
 fn after<'a>(finder: &'a Finder<'static>, bytes: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {

@@ -41,6 +41,13 @@ pub(crate) fn print(result: &RunResult) -> io::Result<()> {
         format!("Namespace: {}", result.namespace),
         format!("Workload: {}", sizes.join(", ")),
     ];
+    let rates = result
+        .workload
+        .iter()
+        .filter(|(key, rate)| key.ends_with("_rate") && **rate != 0.0);
+    lines.extend(
+        rates.map(|(key, rate)| format!("Requested {}: {} a second", heading(key), cell(rate))),
+    );
     let wrong = result.wrong_lists.iter().take(WRONG_LISTS_PRINTED).map(|it| {
         let lasted = format!("{}{} s", if it.until_end { ">" } else { "" }, format_number(it.duration_seconds));
         json!({"wrong_list": it.kind, "time (UTC)": it.time_utc, "lasted": lasted, "service": it.service, "provider": it.provider})

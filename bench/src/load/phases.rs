@@ -74,9 +74,7 @@ pub(crate) fn execute(
         )));
     }
     let run = Arc::new(Run::new(plan, cluster.clone(), threads));
-    let warnings = LocalSet::new()
-        .block_on(&runtime()?, probe::probe_nodes(&run))
-        .map_err(io::Error::other)?;
+    let warnings = probe(&run)?;
     warnings.iter().for_each(|it| eprintln!("warning: {it}"));
     thread::scope(|scope| {
         let phases = Phases {
@@ -143,7 +141,7 @@ impl Phases<'_> {
             let window = meter.stop();
             let mut problems = match unanswered.and_then(|it| self.await_lists().map(|()| it)) {
                 Ok(0) => Vec::new(),
-                Ok(count) => vec![format!("{count} operations were never acknowledged")],
+                Ok(count) => vec![format!("{count} operations never succeeded")],
                 Err(error) => vec![format!("the run ended early: {error}")],
             };
             self.workers.order(Order::StopConsuming);
@@ -154,6 +152,10 @@ impl Phases<'_> {
             );
             if let count @ 1.. = samples.total.count(Counter::Abandoned) {
                 problems.push(format!("{count} queries failed at every attempt"));
+            }
+            // HTTP clients without changes have no operation that must succeed.
+            if samples.total.count(Counter::Errors) > 0 && probe(run).is_err() {
+                problems.push("no node was reachable at the end of the run".to_owned());
             }
             Ok(Outcome {
                 run: Arc::clone(run),
@@ -227,10 +229,29 @@ impl Phases<'_> {
         self.run.is_cleaning_up.store(true, Ordering::Relaxed);
         self.workers.order(Order::StopConsuming);
         let plan = &self.run.plan;
-        (!matches!(self.complete(Order::Deregister, "cleaning up", || Ok(())), Ok(0))).then(|| {
-            format!("the cleanup is incomplete: instances will expire, but config entries named {}* may be left in the namespace {}", plan.name_prefix(), plan.namespace)
+        let left = if plan.workload.configs > 0 {
+            "config entries"
+        } else {
+            "until they expire, instances of services"
+        };
+        (!matches!(
+            self.complete(Order::Deregister, "cleaning up", || Ok(())),
+            Ok(0)
+        ))
+        .then(|| {
+            format!(
+                "the cleanup is incomplete: {left} named {}* may be left in the namespace {}",
+                plan.name_prefix(),
+                plan.namespace
+            )
         })
     }
+}
+
+fn probe(run: &Arc<Run>) -> io::Result<Vec<String>> {
+    LocalSet::new()
+        .block_on(&runtime()?, probe::probe_nodes(run))
+        .map_err(io::Error::other)
 }
 
 fn sleep_until(deadline: Instant) -> io::Result<()> {

@@ -4,10 +4,10 @@ use std::net::Ipv4Addr;
 
 use super::workload::{CLIENTS_MAX, Metadata, Protocol, Workload};
 
-/// The checker keeps 12 bytes for each provider in each consumer's list.
+/// The checker keeps 16 bytes for each provider in each consumer's list.
 const LIST_ENTRIES_MAX: usize = 200_000_000;
 /// The usual size of the metadata entry that identifies an instance.
-const MARK_BYTES: usize = 30;
+const MARK_BYTES: usize = 35;
 const DUBBO_METADATA: &str = "anyhost=true&application=shop-order-provider&background=false&category=providers&deprecated=false\
     &dubbo=2.0.2&dynamic=true&generic=false&interface=com.example.shop.order.api.OrderService\
     &methods=cancel,create,findById,listByUser,pay,refund&path=com.example.shop.order.api.OrderService&pid=7\
@@ -205,8 +205,12 @@ impl Plan {
 
     /// Identifies an instance in a list. No protocol escapes these characters.
     pub(super) fn mark(&self, it: Instance) -> String {
+        let checksum = address_checksum(
+            self.ip(it.topic, it.index).to_bits().into(),
+            it.port().into(),
+        );
         format!(
-            "{}{}_{}_{}_",
+            "{}{}_{}_{}_{checksum}_",
             self.mark_prefix(),
             it.topic,
             it.index,
@@ -223,6 +227,11 @@ impl Plan {
         let padding = "x".repeat(self.workload.config_bytes.saturating_sub(mark.len()));
         mark + &padding
     }
+}
+
+/// It is linear, so that the sums over a list can be compared without pairing marks and addresses.
+pub(super) fn address_checksum(ip: u64, port: u64) -> u64 {
+    (ip + port * 65_537) % 999_983
 }
 
 /// Gives each service one member, and divides the rest by Zipf's law.

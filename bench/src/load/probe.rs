@@ -64,9 +64,18 @@ async fn ping(dialer: &Rc<Dialer>, protocol: Protocol, node: usize) -> Result<()
         // Its setup includes a call.
         return Ok(());
     }
+    // One signed request finds a wrong key before the attempts of all clients have the address throttled.
+    let calls = async {
+        link.call(Request::Ping).await?;
+        link.call(Request::Subscribe(0))
+            .await
+            .err()
+            .filter(|it| it.is_denial)
+            .map_or(Ok(()), Err)
+    };
     tokio::select! {
         biased;
         ending = driver => ending.map(drop),
-        reply = link.call(Request::Ping) => reply.map(drop),
+        result = calls => result,
     }
 }

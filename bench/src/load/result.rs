@@ -64,7 +64,7 @@ pub(super) struct WrongList {
     pub(super) kind: String,
     pub(super) service: String,
     pub(super) provider: Option<String>,
-    pub(super) consumers: usize,
+    pub(super) times_seen: usize,
     pub(super) node: Option<String>,
 }
 
@@ -251,7 +251,7 @@ impl RunResult {
             } else {
                 index.map(|it| plan.ip(finding.topic, it).to_string())
             },
-            consumers: finding.consumers,
+            times_seen: finding.times_seen,
             node: finding.node.map(|it| self.nodes[it].clone()),
         }
     }

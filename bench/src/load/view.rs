@@ -1,15 +1,18 @@
 //! The checker: compares the list that one consumer holds with the ledger of its topic.
 //!
 //! A list is wrong if it lacks a change that was acknowledged longer ago than the tolerance, or if it undoes what
-//! the previous list of the same node showed. Lists of different nodes have no order, and neither have a push and
-//! the response to a request that it overlaps.
+//! the previous list of the same node showed. Another node's list may undo only the latest changes. So may a push that
+//! overlaps a request.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::findings::{Fault, FaultKind, Finding};
-use super::ledger::{Ledger, Revisions, Step};
+use super::ledger::{Ledger, Revision, Revisions, Step};
 use super::list::{Arrival, List, Mark};
+
+/// How far one node's lists may be behind another's. Nacos delays a change by 1 s before it replicates it.
+const NODE_LAG_MAX: Duration = Duration::from_secs(3);
 
 /// What the checks have found since their caller last took it.
 #[derive(Debug, Default)]
@@ -29,6 +32,8 @@ struct Entry {
     listed: u32,
     /// The highest revision that any list has reflected.
     reached: u32,
+    /// The highest one whose delivery was timed.
+    delivered: u32,
     is_behind: bool,
     /// It fell behind in a list that had to be newer.
     is_undone: bool,
@@ -41,12 +46,14 @@ pub(super) struct View {
     tolerance: Duration,
     created_at: Instant,
     entries: Vec<Entry>,
-    /// The instances that are listed beside a later one of the same provider.
-    superseded: Vec<Mark>,
+    /// The instances that are listed beside a later one of the same provider, and since when.
+    superseded: BTreeMap<Mark, Instant>,
     has_foreign: bool,
-    last: Option<(Arrival, Option<i64>)>,
-    /// The version from which the list has gone back.
-    fell_from: Option<i64>,
+    /// Where the list came from.
+    node: Option<usize>,
+    /// Each node's last list, with the version that its next one must reach.
+    by_node: Vec<Option<(Arrival, Option<i64>)>>,
+    has_gone_back: bool,
     /// The list must have what was acknowledged one tolerance before this.
     valid_at: Instant,
     /// The ledger's number of changes, if the list had all of them.
@@ -61,13 +68,24 @@ impl View {
             tolerance,
             created_at: now,
             entries: vec![Entry::default(); providers],
-            superseded: Vec::new(),
+            superseded: BTreeMap::new(),
             has_foreign: false,
-            last: None,
-            fell_from: None,
+            node: None,
+            by_node: Vec::new(),
+            has_gone_back: false,
             valid_at: now,
             current_at: None,
             open: BTreeMap::new(),
+        }
+    }
+
+    /// Takes the registrations of the setup as seen, for a query that has no previous list.
+    pub(super) fn assume_setup(&mut self, ledger: &Ledger) {
+        for (entry, revisions) in self.entries.iter_mut().zip(&ledger.providers) {
+            entry.reached = revisions
+                .get(1)
+                .is_some_and(|it| it.due_at.is_none())
+                .into();
         }
     }
 
@@ -82,7 +100,7 @@ impl View {
         arrival: Arrival,
         out: &mut Observations,
     ) {
-        let previous = self.last.filter(|(it, _)| it.node == arrival.node);
+        let previous = self.by_node.get(arrival.node).copied().flatten();
         let is_later = previous.is_some_and(|(it, _)| {
             arrival
                 .requested_at
@@ -104,27 +122,35 @@ impl View {
         if list.is_discarded_if_older && list.version < held {
             return self.report_once(FaultKind::VersionBack, arrival.at, out);
         }
-        let highest = self
-            .fell_from
-            .filter(|_| previous.is_some())
-            .max(held.filter(|_| is_later && !self.has_foreign));
-        self.fell_from =
-            highest.filter(|&it| !has_foreign && list.version.is_some_and(|version| version < it));
+        let is_back = !has_foreign && list.version.is_some() && list.version < held;
+        self.has_gone_back = is_back && is_later;
+        self.by_node
+            .resize(self.by_node.len().max(arrival.node + 1), None);
+        self.by_node[arrival.node] = Some((
+            arrival,
+            if self.has_gone_back || has_foreign {
+                held
+            } else {
+                list.version
+            },
+        ));
+        let follows = is_later && self.node == Some(arrival.node);
         for ((entry, revisions), listed) in
             self.entries.iter_mut().zip(&ledger.providers).zip(listed)
         {
-            let before = entry.update(revisions, listed, is_later);
-            entry.has_changed |= self.last.is_none();
-            let delivered = revisions
-                .after(before)
-                .iter()
-                .take((entry.reached - before) as usize);
-            out.delays
-                .extend(delivered.filter_map(|it| Some(arrival.at - it.due_at?)));
+            entry.update(revisions, listed, follows, arrival);
+            entry.has_changed |= self.node.is_none();
+            out.delays.extend(
+                entry
+                    .take_delivered(revisions, arrival)
+                    .iter()
+                    .filter_map(|it| Some(arrival.at - it.due_at?)),
+            );
         }
         out.is_repeat = !self.entries.iter().any(|it| it.has_changed);
-        (self.superseded, self.has_foreign, self.last) =
-            (superseded, has_foreign, Some((arrival, list.version)));
+        let since = |mark| self.superseded.get(&mark).copied().unwrap_or(arrival.at);
+        self.superseded = superseded.into_iter().map(|it| (it, since(it))).collect();
+        (self.has_foreign, self.node) = (has_foreign, Some(arrival.node));
         self.valid_at = arrival.requested_at.unwrap_or(arrival.at);
         self.evaluate(ledger, arrival.at, out);
     }
@@ -165,7 +191,7 @@ impl View {
         out: &mut Observations,
     ) {
         if !self.is_current(ledger)
-            && (self.last.is_some() || now - self.created_at > self.tolerance)
+            && (self.node.is_some() || now - self.created_at > self.tolerance)
         {
             self.valid_at = self
                 .valid_at
@@ -199,11 +225,18 @@ impl View {
             } else {
                 entry.listed
             };
-            if shown == revisions.latest() {
+            // A further reconnect does not excuse a provider that is already missing.
+            let is_still_missing = entry.listed == 0
+                && revisions
+                    .get(shown)
+                    .is_some_and(|it| it.step == Step::Disconnect)
+                && self.open.contains_key(&(FaultKind::Missing, Some(index)));
+            if shown == revisions.latest() && !is_still_missing {
                 continue;
             }
             is_current = false;
-            if let Some(since) = overdue_since(revisions, shown).or(entry.is_undone.then_some(now))
+            if let Some(since) = overdue_since(revisions, shown)
+                .or((entry.is_undone || is_still_missing).then_some(now))
             {
                 faults.insert(
                     (kind_of(revisions, entry.listed), Some(index)),
@@ -211,20 +244,22 @@ impl View {
                 );
             }
         }
-        for mark in &self.superseded {
+        for (mark, &listed_at) in &self.superseded {
             let revisions = &ledger.providers[mark.index];
-            faults.extend(
-                overdue_since(revisions, mark.revision)
-                    .map(|since| ((kind_of(revisions, mark.revision), Some(mark.index)), since)),
-            );
+            faults.extend(overdue_since(revisions, mark.revision).map(|since| {
+                (
+                    (kind_of(revisions, mark.revision), Some(mark.index)),
+                    since.max(listed_at),
+                )
+            }));
         }
         faults.extend(
             self.has_foreign
                 .then_some(((FaultKind::Foreign, None), now)),
         );
         faults.extend(
-            self.fell_from
-                .map(|_| ((FaultKind::VersionBack, None), now)),
+            self.has_gone_back
+                .then_some(((FaultKind::VersionBack, None), now)),
         );
         self.current_at = is_current.then_some(ledger.changes);
         let ended = self
@@ -250,31 +285,57 @@ impl View {
             fault,
             from,
             until: from,
-            node: self.last.map(|(it, _)| it.node),
-            consumers: 1,
+            node: self.node,
+            times_seen: 1,
             is_open: false,
         }
     }
 }
 
 impl Entry {
-    /// Takes the listed revision from a new list. Returns the one that was reached before.
-    fn update(&mut self, revisions: &Revisions, listed: u32, is_later: bool) -> u32 {
-        let reflected = match listed {
-            0 => (self.reached..=revisions.last_absence)
-                .find(|&it| !revisions.is_registered_at(it))
-                .unwrap_or(0),
-            listed => listed,
+    /// Takes the listed revision from a new list. `follows` is whether that must be newer than the previous one.
+    fn update(&mut self, revisions: &Revisions, listed: u32, follows: bool, arrival: Arrival) {
+        let (reflected, shown) = match listed {
+            0 => (
+                (self.reached..=revisions.last_absence)
+                    .find(|&it| !revisions.is_registered_at(it))
+                    .unwrap_or(0),
+                revisions.last_absence,
+            ),
+            listed => (listed, listed),
         };
-        let (before, is_behind) = (self.reached, reflected < self.reached);
+        let is_behind = reflected < self.reached;
+        let lacks_old_change = || {
+            let missed = revisions.get(shown + 1).and_then(|it| it.acknowledged_at);
+            missed.is_some_and(|at| arrival.requested_at.unwrap_or(arrival.at) - at > NODE_LAG_MAX)
+        };
         *self = Self {
             listed,
-            reached: before.max(reflected),
+            reached: self.reached.max(reflected),
             is_behind,
-            is_undone: is_behind && (self.is_undone || is_later && !self.is_behind),
+            is_undone: is_behind
+                && (self.is_undone || follows && !self.is_behind || lacks_old_change()),
             has_changed: listed != self.listed,
+            ..*self
         };
-        before
+    }
+
+    /// The revisions that the new list is the first to reflect. An absence fits every deregistration, so it counts for the
+    /// last one only if that preceded the request.
+    fn take_delivered<'a>(&mut self, revisions: &'a Revisions, arrival: Arrival) -> &'a [Revision] {
+        let absent_at = || {
+            revisions
+                .get(revisions.last_absence)
+                .and_then(|it| it.acknowledged_at)
+        };
+        let is_last_absence =
+            self.listed == 0 && absent_at().is_some_and(|at| Some(at) <= arrival.requested_at);
+        let through = self
+            .delivered
+            .max(self.reached)
+            .max(revisions.last_absence * u32::from(is_last_absence));
+        let before = std::mem::replace(&mut self.delivered, through);
+        &revisions.after(before)[..(through - before) as usize]
     }
 }
 

@@ -1,10 +1,13 @@
 //! A workload: its sizes and rates, from a preset, a TOML file and flags.
 
+mod protocols;
+
 use std::path::Path;
-use std::str::FromStr;
 
 use clap::{Parser, ValueEnum};
 use serde::{Deserialize, Serialize};
+
+pub(crate) use protocols::{Protocol, ProtocolMix};
 
 /// The addresses of all clients fit in 198.18.0.0/15, which is reserved for benchmarks.
 pub(super) const CLIENTS_MAX: usize = 100_000;
@@ -57,6 +60,7 @@ pub(crate) struct Workload {
     pub(crate) reconnect_rate: f64,
     /// Have all clients do that at once, at this interval; 0 is never.
     #[arg(long, default_value_t = 0.0, value_name = "SECONDS", value_parser = seconds)]
+    #[serde(deserialize_with = "seconds_in_file")]
     pub(crate) storm_interval: f64,
     /// Additional consumers that stop reading after the setup.
     #[arg(long, default_value_t = 0, value_name = "N")]
@@ -78,12 +82,15 @@ pub(crate) struct Workload {
     pub(crate) config_write_rate: f64,
     /// How often an HTTP consumer polls for its list.
     #[arg(long, default_value_t = 10.0, value_name = "SECONDS", value_parser = seconds)]
+    #[serde(deserialize_with = "seconds_in_file")]
     pub(crate) poll_interval: f64,
     /// Length of the measurement, such as 90, 90s, 5m or 1h.
     #[arg(long, default_value_t = 30.0, value_name = "SECONDS", value_parser = seconds)]
+    #[serde(deserialize_with = "seconds_in_file")]
     pub(crate) duration: f64,
     /// A list is wrong if it lacks a change that was acknowledged this long ago.
     #[arg(long, default_value_t = 15.0, value_name = "SECONDS", value_parser = seconds)]
+    #[serde(deserialize_with = "seconds_in_file")]
     pub(crate) tolerance: f64,
 }
 
@@ -142,85 +149,6 @@ impl Preset {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Protocol {
-    Bolt,
-    Grpc,
-    Http,
-}
-
-impl Protocol {
-    pub(super) const ALL: [Self; 3] = [Self::Bolt, Self::Grpc, Self::Http];
-
-    pub(super) fn name(self) -> &'static str {
-        ["bolt", "grpc", "http"][self as usize]
-    }
-}
-
-/// The weight of each protocol. At least one is positive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
-pub(crate) struct ProtocolMix([u16; 3]);
-
-impl ProtocolMix {
-    pub(crate) const BOLT: Self = Self([1, 0, 0]);
-
-    pub(crate) fn has_nacos(self) -> bool {
-        self.used().any(|it| it != Protocol::Bolt)
-    }
-
-    pub(super) fn weight(self, protocol: Protocol) -> usize {
-        self.0[protocol as usize].into()
-    }
-
-    pub(super) fn used(self) -> impl Iterator<Item = Protocol> {
-        Protocol::ALL
-            .into_iter()
-            .filter(move |&it| self.weight(it) > 0)
-    }
-}
-
-impl FromStr for ProtocolMix {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let mut weights = [0; 3];
-        for part in text.split(',') {
-            let (name, weight) = part.split_once('=').unwrap_or((part, "1"));
-            let index = Protocol::ALL
-                .iter()
-                .position(|it| it.name() == name.trim().trim_start_matches("nacos-"));
-            let index = index
-                .ok_or_else(|| format!("unknown protocol {name:?}; use bolt, grpc or http"))?;
-            weights[index] = weight
-                .trim()
-                .parse()
-                .map_err(|_| format!("weight {weight:?} must be a whole number up to 65535"))?;
-        }
-        (weights != [0; 3])
-            .then_some(Self(weights))
-            .ok_or_else(|| "all weights are 0".to_owned())
-    }
-}
-
-impl TryFrom<String> for ProtocolMix {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
-    }
-}
-
-impl From<ProtocolMix> for String {
-    fn from(mix: ProtocolMix) -> Self {
-        let part = |it: Protocol| match mix.weight(it) {
-            1 => it.name().to_owned(),
-            weight => format!("{}={weight}", it.name()),
-        };
-        Vec::from_iter(mix.used().map(part)).join(",")
-    }
-}
-
 fn seconds(text: &str) -> Result<f64, &'static str> {
     let mut units = [
         ("ms", 0.001),
@@ -233,6 +161,16 @@ fn seconds(text: &str) -> Result<f64, &'static str> {
     let value = units
         .find_map(|(unit, factor)| Some(text.strip_suffix(unit)?.parse::<f64>().ok()? * factor));
     value.ok_or("expected a time such as 90, 500ms, 90s, 5m or 1h")
+}
+
+fn seconds_in_file<'a, D: serde::Deserializer<'a>>(input: D) -> Result<f64, D::Error> {
+    let value = toml::Value::deserialize(input)?;
+    seconds(
+        &value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned),
+    )
+    .map_err(serde::de::Error::custom)
 }
 
 impl Default for Workload {
@@ -387,9 +325,14 @@ impl Workload {
 fn read_file(path: &Path) -> Result<toml::Table, String> {
     let text = std::fs::read_to_string(path).map_err(|it| it.to_string())?;
     // Only this pass knows the line of a wrong key or value.
-    toml::from_str::<Workload>(&text)
-        .and_then(|_| text.parse())
-        .map_err(|it| it.to_string().trim_end().to_owned())
+    let keys = toml::from_str::<Workload>(&text)
+        .and_then(|_| text.parse::<toml::Table>())
+        .map_err(|it| it.to_string().trim_end().to_owned())?;
+    if keys.is_empty() {
+        Err("it has no keys".to_owned())
+    } else {
+        Ok(keys)
+    }
 }
 
 #[cfg(test)]
@@ -420,7 +363,7 @@ mod tests {
 
     #[test]
     fn a_flag_overrides_the_file_and_the_file_overrides_the_preset() {
-        let workload = with_file("\u{feff}duration = 5\r\nproviders = 7\r\n").expect("valid");
+        let workload = with_file("\u{feff}duration = '5m'\r\nproviders = 7\r\n").expect("valid");
 
         assert_eq!(
             (workload.duration, workload.providers, workload.metadata),

@@ -276,6 +276,22 @@ fn each_kind_of_wrong_list_is_reported_with_its_time_and_duration() {
 }
 
 #[test]
+fn an_instance_at_another_address_is_not_the_registered_one() {
+    let (folder, (address, _)) = (Folder::new(), mock::start(Fault::ChangesPorts));
+
+    let (summary, _) = finish(
+        folder.spawn(&format!("{MOCK_WORKLOAD} --target {address} --duration 2")),
+        1,
+    );
+
+    assert!(
+        summary.contains("living provider missing")
+            && summary.contains("another service's instance"),
+        "{summary}"
+    );
+}
+
+#[test]
 fn a_run_leaves_nothing_behind_at_its_end_or_after_ctrl_c() {
     let (folder, (address, registry)) = (Folder::new(), mock::start(Fault::None));
     let instances = || registry.lock().expect("no panic").instances.len();

@@ -19,6 +19,7 @@ pub(crate) enum Fault {
     IgnoresUpdates,
     LowersVersion,
     MixesServices,
+    ChangesPorts,
 }
 
 #[derive(Default)]
@@ -119,7 +120,7 @@ impl Registry {
         let listed = self.instances.iter().filter(|([of, ..], _)| {
             (of == service || has(Fault::MixesServices)) && !has(Fault::DropsProviders)
         });
-        let hosts = listed.map(|([_, ip, _], metadata)| json!({"ip": ip, "healthy": !has(Fault::MarksUnhealthy), "metadata": metadata}));
+        let hosts = listed.map(|([_, ip, port], metadata)| json!({"ip": ip, "port": port.parse::<u16>().expect("a port") + u16::from(has(Fault::ChangesPorts)), "healthy": !has(Fault::MarksUnhealthy), "metadata": metadata}));
         json!({"name": service, "hosts": Vec::from_iter(hosts), "lastRefTime": if has(Fault::LowersVersion) { 1 } else { count }})
     }
 }

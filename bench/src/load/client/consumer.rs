@@ -200,6 +200,7 @@ async fn query_once(caller: &Caller, topic: usize, due_at: Instant) -> Result<()
         Observations::default(),
         Instant::now(),
     );
+    view.assume_setup(&run.ledger(topic));
     view.on_list(
         &run.ledger(topic),
         &reply.list.unwrap_or_default(),

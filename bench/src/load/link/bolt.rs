@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::message::{Driver, Failure, GROUP, MESSAGE_BYTES_MAX, Push, Reply, Request};
 use super::socket::{Dialer, Stream};
 use crate::harness::wire;
-use crate::load::list::{List, Scanner};
+use crate::load::list::Scanner;
 use crate::load::workload::Protocol;
 
 /// Further calls wait until these are written.
@@ -187,17 +187,7 @@ fn read_push(scanner: &Scanner, content: &[u8]) -> Result<Push, Failure> {
     let topic = scanner
         .topic(push.data_id.as_bytes())
         .ok_or("a push names an unknown service")?;
-    let marks = Vec::from_iter(scanner.marks(content));
-    let has_unmarked = push.data.iter().map(|(_, it)| it.count()).sum::<usize>() > marks.len();
-    Ok(Push::List(
-        topic,
-        List {
-            marks,
-            has_unmarked,
-            version: push.version,
-            is_discarded_if_older: true,
-        },
-    ))
+    Ok(Push::List(topic, scanner.bolt(&push)))
 }
 
 fn read_response(frame: &Frame<'_>) -> Result<Reply, Failure> {
@@ -205,13 +195,15 @@ fn read_response(frame: &Frame<'_>) -> Result<Reply, Failure> {
         let response = RegisterResponse::decode(frame.content)
             .map_err(|_| format!("unexpected Bolt response with status {}", status.name()))?;
         if response.refused || !response.success {
-            return Err(Failure::new(
-                response
-                    .message
-                    .as_deref()
-                    .unwrap_or("the registration was refused"),
-                response.refused,
-            ));
+            let reason = response
+                .message
+                .as_deref()
+                .unwrap_or("the registration was refused");
+            // The protocol has no code for this.
+            let is_denial = ["permission denied", "authentication"]
+                .iter()
+                .any(|it| reason.contains(it));
+            return Err(Failure::new(reason, is_denial));
         }
     }
     Ok(Reply::default())

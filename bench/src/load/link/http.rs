@@ -58,7 +58,9 @@ impl HttpLink {
         );
         for turn in first..first + nodes - 1 {
             match self.call_node(turn % nodes, request).await {
-                Err(failure) if !failure.is_denial => self.dialer.count_error(&failure),
+                Err(failure) if !failure.is_denial => self
+                    .dialer
+                    .count_error(&failure.at(self.dialer.address(turn % nodes, Protocol::Http))),
                 result => return result,
             }
         }

@@ -1,5 +1,6 @@
 //! What a client and its link exchange, whatever the protocol.
 
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -62,6 +63,13 @@ impl Failure {
         Self {
             reason: printable.take(REASON_CHARS_MAX).collect(),
             is_denial,
+        }
+    }
+
+    pub(in crate::load) fn at(self, address: SocketAddr) -> Self {
+        Self {
+            reason: format!("{address}: {}", self.reason),
+            ..self
         }
     }
 

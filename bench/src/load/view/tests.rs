@@ -50,6 +50,7 @@ impl Fixture {
             topic: 0,
             index: 0,
             revision,
+            checksum: 0,
         });
         let mut list = List {
             marks: marks.collect(),
@@ -144,7 +145,7 @@ fn a_change_that_never_arrives_is_wrong_from_its_acknowledgement() {
             .change(6, Step::Register)
             .push(7, &[3, 1])
             .faults(),
-        [(Dead, 5, 60)]
+        [(Dead, 7, 60)]
     );
 }
 
@@ -158,7 +159,7 @@ fn another_node_may_lack_only_recent_changes() {
     };
 
     assert_eq!(faults(1), []);
-    assert_eq!(faults(20), [(Missing, 20, 21)]);
+    assert_eq!(faults(4), [(Missing, 4, 5)]);
 }
 
 #[test]
@@ -216,4 +217,27 @@ fn a_list_that_the_client_discards_is_reported_but_not_held() {
         Fixture::new().push(5, &[1]).receive(6, &[], older).faults(),
         [(VersionBack, 6, 6)]
     );
+}
+
+#[test]
+fn each_node_keeps_its_version_while_a_consumer_uses_others() {
+    let mut it = Fixture::new();
+    it.push(5, &[1])
+        .receive(6, &[1], |list, it| (list.version, it.node) = (Some(1), 1));
+    it.receive(7, &[1], |list, _| list.version = Some(4))
+        .push(8, &[1]);
+
+    assert_eq!(it.faults(), [(VersionBack, 7, 8)]);
+}
+
+#[test]
+fn a_reconnect_does_not_end_a_finding() {
+    let mut it = Fixture::new();
+    it.push(1, &[])
+        .change(5, Step::Disconnect)
+        .change(5, Step::Register)
+        .push(6, &[])
+        .push(9, &[3]);
+
+    assert_eq!(it.faults(), [(Missing, 1, 9)]);
 }
