@@ -1,5 +1,6 @@
 //! The host's clocks. State machines never read a clock; their drivers pass in the time from here.
 
+use std::cell::Cell;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -16,6 +17,11 @@ static START: LazyLock<Duration> = LazyLock::new(sys::time_since_boot);
 static LAST_STAMP: AtomicU64 = AtomicU64::new(0);
 /// Low bits of a stamp that count within one millisecond.
 const STAMP_COUNTER_BITS: u32 = 16;
+
+thread_local! {
+    /// This thread's core clock after its last tick.
+    static LAST_TICK: Cell<CoreClock> = Cell::default();
+}
 
 /// The clocks of this host.
 #[derive(Clone, Copy, Debug, Default)]
@@ -83,7 +89,7 @@ impl Clock {
 /// A core's clock, which stops while the core stalls: stopped by a signal, on a paused or suspended
 /// machine, or starved of CPU. A timeout therefore never expires merely because this core was not
 /// running.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct CoreClock {
     ticked_at: Option<Instant>,
     stalled_total: Duration,
@@ -99,10 +105,25 @@ pub struct Tick {
 }
 
 impl CoreClock {
+    /// Reads this thread's core clock between turns. A task must use it for every state machine that the turns
+    /// drive too, because [`Clock`] is ahead by all stalls so far.
+    pub fn now() -> Now {
+        Now {
+            monotonic: Self::monotonic(),
+            wall_ms: wall_ms(),
+        }
+    }
+
+    /// The monotonic part of [`Self::now`].
+    pub fn monotonic() -> Instant {
+        LAST_TICK.get().tick_at(Clock::monotonic()).0
+    }
+
     /// Reads the time for one turn. A core takes a turn at least once a second, so a longer gap
     /// counts as a stall.
     pub fn tick(&mut self) -> Tick {
         let (monotonic, stall) = self.tick_at(Clock::monotonic());
+        LAST_TICK.set(*self);
         let wall_ms = wall_ms();
         Tick {
             now: Now { monotonic, wall_ms },
@@ -162,6 +183,18 @@ mod tests {
         assert_eq!(clock.tick_at(at(66_500)), (at(6_500), Some(pause)));
 
         assert_eq!(clock.tick_at(at(67_000)), (at(7_000), None));
+    }
+
+    #[test]
+    fn tasks_read_the_time_of_their_core_before_and_after_it_notices_a_stall() {
+        let mut clock = CoreClock::default();
+        let before = clock.tick().now.monotonic;
+
+        std::thread::sleep(limits::STALL_THRESHOLD);
+
+        assert_eq!(CoreClock::monotonic(), before);
+        assert!(clock.tick().stall.is_some());
+        assert!(CoreClock::monotonic().since(before) < limits::STALL_THRESHOLD);
     }
 
     #[test]

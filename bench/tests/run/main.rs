@@ -122,7 +122,7 @@ fn ip(last: u8) -> String {
     format!(
         "127.252.{}.{}",
         id % 250,
-        id / 250 % 60 * 4 + u32::from(last)
+        id / 250 % 30 * 8 + u32::from(last)
     )
 }
 
@@ -217,6 +217,26 @@ fn the_same_command_passes_twice_on_three_nodes_with_tls_and_keys_through_a_kill
             "TLS",
         );
     }
+}
+
+#[test]
+fn a_node_that_resumes_after_a_pause_brings_back_no_instance() {
+    let (folder, ips) = (Folder::new(), [5, 6, 7].map(ip));
+    let all = ips.join(",");
+    let nodes = ips
+        .each_ref()
+        .map(|it| folder.node(it, &format!("--meta {all}")));
+    folder.rollcall(&format!("status --wait 120 --http {}:9615", ips[0]));
+    let run = measuring(folder.spawn(&format!(
+        "run --target {all} --clients 18 --services 8 --change deregister --change-rate 2 --duration 26 --tolerance 30"
+    )));
+
+    kill_process(Pid::from_child(&nodes[0].0), Signal::STOP).expect("it runs");
+    // Its gRPC clients move within 11 s.
+    std::thread::sleep(std::time::Duration::from_secs(16));
+    kill_process(Pid::from_child(&nodes[0].0), Signal::CONT).expect("it runs");
+
+    assert!(finish(run, 0).0.contains("every list was right"));
 }
 
 #[test]

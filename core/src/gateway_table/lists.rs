@@ -194,6 +194,10 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Returns false if there is no such call.
     pub(super) fn set_floor(&mut self, number: u32, version: DatumVersion) -> bool {
+        // This node's own version proves nothing then. The call asks again at its next check.
+        if self.may_be_deposed() {
+            return self.lists.calls.contains_key(&number);
+        }
         let Some(call) = self.lists.calls.get_mut(&number) else {
             return false;
         };

@@ -47,6 +47,12 @@ impl NodeCondition {
 }
 
 impl<H: GatewayHost> GatewayTable<H> {
+    /// Whether this node may have been removed during a stall, and has had no time to learn of that.
+    pub(super) fn may_be_deposed(&self) -> bool {
+        let is_recent = |at| self.now.monotonic.since(at) < limits::READ_BARRIER_TIMEOUT / 2;
+        self.condition.stalled_at.is_some_and(is_recent) && self.homes().peers().next().is_some()
+    }
+
     /// Records that a gRPC client has sent something.
     pub fn mark_active(&mut self, id: ConnectId) {
         if let Some(connection) = self

@@ -7,9 +7,10 @@ use crate::auth::Permission;
 use crate::data::Data;
 use crate::data::journal::Journal;
 use crate::engine::{Engine, EngineOptions, NoObserver};
-use crate::gateway::leases::{LeaseReply, LeaseRequest};
+use crate::gateway::homes::{HomeCandidate, Homes};
+use crate::gateway::leases::{LeaseEvent, LeaseReply, LeaseRequest};
 use crate::gateway::{Caller, Grant, Protocol};
-use crate::model::names::{DataInfoId, NodeCore};
+use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::model::version::DatumVersion;
 use crate::protocol::nacos::{Instance, InstanceFilter, service_info};
 use crate::session::SessionIdentity;
@@ -392,4 +393,30 @@ fn a_node_that_is_cut_off_ends_a_lease_and_sends_its_client_on() {
     );
     node.table.query(id, &read("a"), all(), "query");
     assert_eq!(node.run(50), ["query [y]"]);
+}
+
+#[test]
+fn after_a_stall_a_query_waits_only_in_a_cluster() {
+    let mut node = Node::new();
+    let id = node.provider("x");
+    node.table.on_stall();
+    node.table.query(id, &read("a"), all(), "alone");
+    assert_eq!(node.run(50), ["alone [x]"]);
+
+    let peer = HomeCandidate {
+        node: NodeId(9),
+        incarnation: Incarnation(1),
+        is_stopping: false,
+        is_unreachable: false,
+        is_older: false,
+    };
+    node.table.on_lease_event(LeaseEvent::Homes(Homes::new(
+        node.table.homes().me(),
+        1,
+        vec![peer],
+    )));
+    node.table.query(id, &read("a"), all(), "member");
+
+    assert!(node.run(900).is_empty());
+    assert_eq!(node.run(400), ["member [x]"]);
 }

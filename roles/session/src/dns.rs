@@ -18,7 +18,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
 use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
-use rollcall_io::clock::Clock;
+use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::udp_server::{
     RequestSource, TcpEndpoints, TcpFallback, TcpRequestHandler, UdpServer, UdpServerSockets,
@@ -262,9 +262,9 @@ impl Dns {
     /// Searches for one batch of names, and returns the pause before the next.
     async fn search_batch(&self) -> Duration {
         let searches = self.server.borrow().next_searches();
-        let started_at = Clock::monotonic();
+        let started_at = CoreClock::monotonic();
         let found = self.gateway.search_names(searches.clone()).await;
-        let now = Clock::monotonic();
+        let now = CoreClock::monotonic();
         let pause = match found {
             Some(_) => (now.since(started_at) * PAUSE_FACTOR).min(PAUSE_MAX),
             None => RETRY_PAUSE,
@@ -276,7 +276,7 @@ impl Dns {
 
 impl ListSink for Dns {
     fn on_list(&self, list: ListUpdate) -> bool {
-        let now = Clock::monotonic();
+        let now = CoreClock::monotonic();
         self.with_server(|server, access| {
             for id in &list.register_ids {
                 server.on_list(now, access, id, list.version, list.json.clone());
@@ -288,7 +288,7 @@ impl ListSink for Dns {
     /// The gateway closes the watcher if a change of keys ends one of its subscriptions.
     fn on_closed(&self) {
         self.watcher.take();
-        let now = Clock::monotonic();
+        let now = CoreClock::monotonic();
         self.with_server(|server, access| server.on_subscriptions_closed(now, access));
     }
 }
@@ -296,7 +296,7 @@ impl ListSink for Dns {
 impl TcpRequestHandler for Dns {
     async fn answer(&self, from: TcpEndpoints, request: &[u8]) -> Option<Vec<u8>> {
         let (sender, receiver) = oneshot::channel();
-        let (now, mut out) = (Clock::monotonic(), Vec::new());
+        let (now, mut out) = (CoreClock::monotonic(), Vec::new());
         self.with_server(|server, access| {
             let reply_to = || ReplyTo::Stream(sender);
             server.on_query(now, access, (tcp_client(from), request), reply_to, &mut out);
@@ -309,7 +309,7 @@ impl TcpRequestHandler for Dns {
     }
 
     fn prefetch(&self, from: TcpEndpoints, request: &[u8]) {
-        let now = Clock::monotonic();
+        let now = CoreClock::monotonic();
         self.with_server(|server, access| server.prefetch(now, access, tcp_client(from), request));
     }
 

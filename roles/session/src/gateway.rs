@@ -38,7 +38,7 @@ use rollcall_core::model::names::{ConnectId, CoreId, Interner, Name};
 use rollcall_core::protocol::nacos::{Visibility, response};
 use rollcall_core::session::queries::TransportInfo;
 use rollcall_core::support::tables::Seed;
-use rollcall_io::clock::Clock;
+use rollcall_io::clock::{Clock, CoreClock};
 use rollcall_io::executor::WakeHandle;
 use rollcall_io::log_limit::LogLimiter;
 use rollcall_io::net::{Admission, SocketEndedBy};
@@ -139,7 +139,7 @@ impl Gateway {
             guard: Rc::new(RefCell::new(guard)),
             access,
             keys_version: Cell::default(),
-            table: RefCell::new(Table::new(Clock::now(), outlets, options)),
+            table: RefCell::new(Table::new(CoreClock::now(), outlets, options)),
             due_at: Cell::default(),
             needs_turn: Cell::default(),
             is_performing: Cell::default(),
@@ -158,7 +158,7 @@ impl Gateway {
 
     /// Gives the table an input, and carries out its effects.
     pub(crate) fn update<T>(&self, input: impl FnOnce(&mut Table) -> T) -> T {
-        self.update_at(Clock::now(), input)
+        self.update_at(CoreClock::now(), input)
     }
 
     pub(crate) fn update_at<T>(&self, now: Now, input: impl FnOnce(&mut Table) -> T) -> T {
@@ -255,7 +255,7 @@ impl Gateway {
 
     /// The details of a connection that the session does not track, for admin queries.
     pub fn connection_details(&self, id: ConnectId) -> TransportInfo {
-        let (now, client) = (Clock::now(), self.grpc_client(id));
+        let (now, client) = (CoreClock::now(), self.grpc_client(id));
         let idle = self.table().active_at(id).map(|at| now.monotonic.since(at));
         TransportInfo {
             last_received_ms: idle.map(|it| now.wall_ms.saturating_sub(it.as_millis() as u64)),

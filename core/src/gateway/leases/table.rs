@@ -39,7 +39,7 @@ pub(super) struct LeaseTable {
     moving_until: Instant,
     /// Until when a node that is cut off answers the registration of a known lease as a renewal.
     sending_on_until: Instant,
-    /// Until when forwarded requests may have been on their way since before a partition.
+    /// Until when forwarded requests may have been on their way since before a partition or a stall.
     healing_until: Instant,
     is_stopping: bool,
     /// Added to all deadlines while renewals may go to nodes that are out of reach.
@@ -143,6 +143,7 @@ impl LeaseTable {
 
     pub(super) fn on_stall(&mut self, now: Instant) {
         self.stalled_at = now;
+        self.healing_until = now + limits::NACOS_FORWARD_TIMEOUT;
     }
 
     pub(super) fn on_asked_to_move(&mut self, now: Instant) {

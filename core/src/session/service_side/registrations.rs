@@ -37,6 +37,7 @@ use crate::support::tables::Seed;
 use crate::session::core_message::{ClosedBy, CountChange};
 use crate::session::options::SessionOptions;
 use crate::session::refusal::RefusalReason;
+use checks::RejoinCheck;
 use ending::ClaimEnding;
 use graces::Graces;
 use ledger::{ClaimLedger, ClaimOutcome, WithdrawnClaim};
@@ -51,6 +52,7 @@ pub(super) struct SessionRegistrations {
     ledger: ClaimLedger,
     changes: UnconfirmedChanges,
     graces: Graces,
+    rejoin_check: Option<RejoinCheck>,
     /// An owner has confirmed a change since the timers last ran.
     has_confirmed: bool,
     /// Owners count as making progress until this time.
@@ -65,6 +67,7 @@ impl SessionRegistrations {
             ledger: ClaimLedger::new(seed, options.memory.share()),
             changes: UnconfirmedChanges::default(),
             graces: Graces::new(options.grace_period),
+            rejoin_check: None,
             has_confirmed: false,
             busy_until: Instant::default(),
             unlisted_leases: 0,
@@ -495,11 +498,11 @@ impl SessionRegistrations {
 
     /// Moves all claims to a new incarnation of this session.
     pub(super) fn set_incarnation(&mut self, incarnation: u64) {
-        // Their clients may have registered elsewhere while the cluster ran without this node.
-        self.changes.confine_unclaimed_removals();
+        // Their clients may have registered or deregistered elsewhere while the cluster ran without this node.
+        self.changes.confine();
         let is_unconfirmed = |token| self.changes.contains(token);
         self.ledger.set_incarnation(incarnation, is_unconfirmed);
-        self.check_connected_instances();
+        self.rejoin_check = Some(RejoinCheck::Unscheduled);
     }
 
     /// The precedence of the active claim, if the owner has confirmed it to this incarnation.
@@ -560,10 +563,14 @@ impl SessionRegistrations {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        [self.changes.next_timeout(), self.graces.next_timeout()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.changes.next_timeout(),
+            self.graces.next_timeout(),
+            self.rejoin_check.map(RejoinCheck::due_at),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Handles overdue changes and ends grace periods. `is_degraded` selects the services whose
@@ -578,6 +585,9 @@ impl SessionRegistrations {
         let now = now.monotonic;
         if std::mem::take(&mut self.has_confirmed) {
             self.busy_until = now + limits::RESEND_AFTER;
+        }
+        if self.rejoin_check.is_some() {
+            self.check_after_rejoin(now, actions);
         }
         self.changes.end_turn(now);
         while let Some(token) = self.changes.pop_overdue(now) {

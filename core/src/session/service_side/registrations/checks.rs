@@ -4,18 +4,51 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::cluster::exchange::ToData;
-use crate::model::names::{ConnectId, DataInfoId};
+use crate::cluster::exchange::{ToData, Token};
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 
 use super::SessionRegistrations;
 use super::pending::RegistrationAction;
 use super::unconfirmed::ChangeKind;
 
+/// The check of the gRPC clients after this node has rejoined. Meanwhile, another client with the same instance may have
+/// left a tombstone above theirs.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum RejoinCheck {
+    Unscheduled,
+    At(Instant),
+}
+
+impl RejoinCheck {
+    pub(super) fn due_at(self) -> Instant {
+        match self {
+            Self::Unscheduled => Instant::default(),
+            Self::At(at) => at,
+        }
+    }
+}
+
 impl SessionRegistrations {
-    /// Makes the claims of open gRPC connections unconfirmed, so that they are sent after the resync. While this node was
-    /// out of the cluster, another client with the same instance may have left a tombstone above them.
-    pub(super) fn check_connected_instances(&mut self) {
+    #[cold]
+    pub(super) fn check_after_rejoin(
+        &mut self,
+        now: Instant,
+        actions: &mut Vec<RegistrationAction>,
+    ) {
+        match self.rejoin_check.take_if(|it| it.due_at() <= now) {
+            // After a pause, the connections of clients that have moved look open for this long.
+            Some(RejoinCheck::Unscheduled) => {
+                self.rejoin_check = Some(RejoinCheck::At(now + limits::CATCH_UP_MAX))
+            }
+            Some(RejoinCheck::At(_)) => self.resend_connected_instances(actions),
+            None => {}
+        }
+    }
+
+    fn resend_connected_instances(&mut self, actions: &mut Vec<RegistrationAction>) {
         let is_open = |it: ConnectId| it.is_grpc() && !self.graces.contains(it);
         let claims = self.services_from(None).flat_map(|service| {
             let open = self
@@ -25,16 +58,7 @@ impl SessionRegistrations {
         });
         // Hash tables have no stable order.
         for (service, id) in BTreeSet::from_iter(claims) {
-            if self
-                .ledger
-                .find(&service, &id)
-                .is_some_and(|it| !it.is_refused() && !self.changes.contains(it.last_token))
-            {
-                let token = self.changes.next_token();
-                self.ledger.record_sent(&service, &id, token);
-                self.changes
-                    .insert(token, &service, id, ChangeKind::Put(None), None);
-            }
+            self.resend_confirmed(&service, &id, actions);
         }
     }
 
@@ -49,25 +73,39 @@ impl SessionRegistrations {
         let id = &lease.register_id;
         let claims = self.ledger.find(service, id);
         let claims = claims.filter(|it| it.is_claimed_by(lease.holder.connect_id));
-        let Some(claims) = claims.filter(|it| !it.is_refused()) else {
+        if claims.is_none_or(|it| it.is_refused()) {
             self.unlisted_leases += 1;
             return false;
-        };
-        if self.changes.contains(claims.last_token) {
-            return true;
         }
+        if let Some(change) = self
+            .resend_confirmed(service, id, actions)
+            .and_then(|it| self.changes.find(it))
+        {
+            change.is_check = true;
+        }
+        true
+    }
+
+    /// Sends the active claim again, unless it was refused or is on its way.
+    fn resend_confirmed(
+        &mut self,
+        service: &DataInfoId,
+        id: &RegisterId,
+        actions: &mut Vec<RegistrationAction>,
+    ) -> Option<Token> {
+        let claims = self
+            .ledger
+            .find(service, id)
+            .filter(|it| !it.is_refused() && !self.changes.contains(it.last_token))?;
         let (publisher, token) = (Arc::clone(&claims.publisher), self.changes.next_token());
         self.ledger.record_sent(service, id, token);
         self.changes
             .insert(token, service, id.clone(), ChangeKind::Put(None), None);
-        if let Some(change) = self.changes.find(token) {
-            change.is_check = true;
-        }
         actions.push(RegistrationAction::ToOwner(ToData::Put {
             data_info_id: service.clone(),
             publisher,
             token,
         }));
-        true
+        Some(token)
     }
 }

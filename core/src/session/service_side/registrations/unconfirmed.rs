@@ -121,9 +121,10 @@ impl UnconfirmedChanges {
         self.slots.get_mut(position)
     }
 
-    /// Keeps the deregistrations that name no claim from ending those of other sessions.
-    pub(super) fn confine_unclaimed_removals(&mut self) {
+    /// Keeps deregistrations without a claim from affecting other claims, and checks from overriding a tombstone.
+    pub(super) fn confine(&mut self) {
         for (_, it) in &mut self.slots {
+            it.is_check = false;
             if let ChangeKind::Remove(removal) = &mut it.change
                 && std::mem::take(&mut it.is_unclaimed)
             {

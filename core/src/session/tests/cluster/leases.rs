@@ -65,6 +65,13 @@ fn a_connected_grpc_instance_is_raised_above_a_tombstone_after_its_node_rejoins(
     fixture.incarnation = Incarnation(8);
     fixture.session.set_incarnation(fixture.incarnation);
     fixture.follow();
+    let is_put = |(_, it): &(_, _)| matches!(it, PeerPayload::ToData(ToData::Put { .. }));
+    assert!(
+        !fixture.sent.iter().any(is_put),
+        "the connection may yet turn out to be closed"
+    );
+    fixture.now.monotonic = fixture.now.monotonic + crate::limits::CATCH_UP_MAX;
+    fixture.handle(Event::Writable(fixture.client));
     let ((token, claim), refused) = (fixture.put(), Some(Denial::Removed(tombstone)));
     assert!(tombstone.supersedes_late(claim.precedence));
     fixture.reply(ToSession::Done { token, refused });

@@ -16,7 +16,7 @@ use rollcall_core::model::names::ConnectId;
 use rollcall_core::protocol::nacos::GrpcMessage;
 use rollcall_core::protocol::nacos::config::{ConfigName, ListenedConfig, response};
 use rollcall_core::stats::Stats;
-use rollcall_io::clock::Clock;
+use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::rt;
 
 use crate::gateway::{Gateway, GrpcClient};
@@ -81,7 +81,7 @@ impl ConfigPoll {
             self.gateway.control.catch_up(client).await?;
         }
         let driver = &self.gateway.configs.listeners;
-        let (id, now) = (ListenerId::Poll(self.number), Clock::monotonic());
+        let (id, now) = (ListenerId::Poll(self.number), CoreClock::monotonic());
         let due = iter::from_fn(|| driver.table.borrow_mut().next_notification(id, now));
         let changed: Vec<_> = due.map(|it| it.key.name()).collect();
         if changed.is_empty() {
@@ -110,7 +110,10 @@ impl Gateway {
     pub(super) fn update_listeners(&self, update: impl FnOnce(&mut ConfigListeners)) {
         let driver = &self.configs.listeners;
         update(&mut driver.table.borrow_mut());
-        let (ready, now) = (driver.table.borrow_mut().take_ready(), Clock::monotonic());
+        let (ready, now) = (
+            driver.table.borrow_mut().take_ready(),
+            CoreClock::monotonic(),
+        );
         for id in ready {
             match id {
                 ListenerId::Stream(id) => {
@@ -240,7 +243,7 @@ impl Gateway {
     pub(crate) fn resume_config_notifications(&self, connection: &GrpcClient) {
         self.configs
             .listeners
-            .send_due(connection, Clock::monotonic());
+            .send_due(connection, CoreClock::monotonic());
     }
 
     pub(crate) fn close_config_listener(&self, id: ConnectId) {
