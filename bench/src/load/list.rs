@@ -27,7 +27,7 @@ pub(super) struct Arrival {
     pub(super) at: Instant,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct List {
     /// The instances that would get calls.
     pub(super) marks: Vec<Mark>,

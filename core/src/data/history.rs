@@ -93,7 +93,14 @@ impl ShardHistory {
         else {
             return;
         };
-        match topology.unreplicated_point(event.service) {
+        // A Bolt client repeats an update until the cluster has it, so that need not pay for the wait.
+        let may_be_lost = old
+            .and(new)
+            .is_none_or(|it| it.holder.connect_id.is_gateway());
+        match may_be_lost
+            .then(|| topology.unreplicated_point(event.service))
+            .flatten()
+        {
             Some(point) if self.waiting.has_room() => {
                 self.waiting.push(now, point, event, publishers)
             }

@@ -1,5 +1,6 @@
 //! The SOFARegistry protocol over one Bolt connection.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::SystemTime;
@@ -8,8 +9,8 @@ use rollcall_core::auth::Signer;
 use rollcall_core::model::names::Scope;
 use rollcall_core::protocol::bolt::{Decoded, Frame, Kind, decode_within};
 use rollcall_core::protocol::sofa::{
-    BaseRegister, EventType, PublisherRegister, ReceivedData, RegisterResponse, SubscriberRegister,
-    publisher_register, received_data, subscriber_register,
+    BaseRegister, Boxes, EventType, PublisherRegister, ReceivedData, RegisterResponse,
+    SubscriberRegister, publisher_register, received_data, subscriber_register,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
@@ -17,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::message::{Driver, Failure, GROUP, MESSAGE_BYTES_MAX, Push, Reply, Request};
 use super::socket::{Dialer, Stream};
 use crate::harness::wire;
-use crate::load::list::Scanner;
+use crate::load::list::{List, Scanner};
 use crate::load::workload::Protocol;
 
 /// Further calls wait until these are written.
@@ -183,11 +184,21 @@ async fn drive(
 }
 
 fn read_push(scanner: &Scanner, content: &[u8]) -> Result<Push, Failure> {
+    thread_local! {
+        /// The consumers of a service receive the same list one after another.
+        static LAST: RefCell<(Vec<(String, Boxes)>, Option<List>)> = RefCell::default();
+    }
+
     let push = ReceivedData::decode(content)?;
     let topic = scanner
         .topic(push.data_id.as_bytes())
         .ok_or("a push names an unknown service")?;
-    Ok(Push::List(topic, scanner.bolt(&push)))
+    LAST.with_borrow_mut(|(data, list)| {
+        list.take_if(|it| it.version != push.version || *data != push.data);
+        let list = list.get_or_insert_with(|| scanner.bolt(&push)).clone();
+        *data = push.data;
+        Ok(Push::List(topic, list))
+    })
 }
 
 fn read_response(frame: &Frame<'_>) -> Result<Reply, Failure> {
