@@ -26,6 +26,8 @@ const QUEUED_CALLS_MAX: usize = 64;
 const READ_BYTES_MIN: usize = 2 << 10;
 
 type Responder = oneshot::Sender<Result<Reply, Failure>>;
+/// The values of a list, by zone.
+type Zones = Vec<(String, Boxes)>;
 
 pub(in crate::load) struct BoltLink {
     dialer: Rc<Dialer>,
@@ -186,7 +188,7 @@ async fn drive(
 fn read_push(scanner: &Scanner, content: &[u8]) -> Result<Push, Failure> {
     thread_local! {
         /// The consumers of a service receive the same list one after another.
-        static LAST: RefCell<(Vec<(String, Boxes)>, Option<List>)> = RefCell::default();
+        static LAST: RefCell<(Zones, Option<List>)> = RefCell::default();
     }
 
     let push = ReceivedData::decode(content)?;
