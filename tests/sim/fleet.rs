@@ -176,3 +176,8 @@ fn a_half_open_connection_revives_nothing_after_the_only_copy_is_killed() {
 fn the_wait_for_an_absent_replica_does_not_restart_at_a_third_owner() {
     seeds_hold(&[3_236]);
 }
+
+#[test]
+fn an_unreachable_leader_does_not_remove_its_peers_in_turn() {
+    seeds_hold(&[23_872]);
+}

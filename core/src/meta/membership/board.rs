@@ -13,6 +13,8 @@ pub(super) struct HealthBoard {
     reports: BTreeMap<NodeId, (HealthReport, SteadyTime)>,
     /// When each node's current incarnation first reported.
     first_reported_at: BTreeMap<NodeId, SteadyTime>,
+    /// The broken links that a removal has ended, as the end that stayed and the removed one.
+    severed: BTreeMap<(NodeId, NodeId), SteadyTime>,
     /// A report has changed something that the summary shows.
     has_news: bool,
 }
@@ -59,6 +61,21 @@ impl HealthBoard {
             .retain(|&node, (_, at)| is_recent(time, *at) || state.node(node).is_some());
         self.first_reported_at
             .retain(|node, _| self.reports.contains_key(node));
+        self.severed
+            .retain(|_, at| time.since(*at) < limits::REJOIN_BACKOFF_MAX);
+    }
+
+    /// Remembers the broken links of a node that is removed for them.
+    pub(super) fn on_unreachable(&mut self, time: SteadyTime, removed: NodeId) {
+        for (&node, (report, _)) in &self.reports {
+            for peer in &report.silent_peers {
+                if node == removed {
+                    self.severed.insert((peer.node, removed), time);
+                } else if peer.node == removed {
+                    self.severed.insert((node, removed), time);
+                }
+            }
+        }
     }
 
     /// Whether a node has joined so recently that its links may never have worked.
@@ -83,7 +100,9 @@ impl HealthBoard {
     }
 
     /// The member to remove so that the others' data links work: the one with the most broken
-    /// links. Ties go against the node that is `expendable`, compared as a key.
+    /// links. Ties go against the node that is `expendable`, compared as a key. It is given the
+    /// number of peers that the node has lost, including those that were removed in its place.
+    /// Without that, a faulty node would outlast its peers one at a time.
     ///
     /// Both ends of a link see its fault, but not at the same moment. So a link that has been silent
     /// for long enough only triggers the count, which includes all suspect links.
@@ -91,7 +110,7 @@ impl HealthBoard {
         &self,
         time: SteadyTime,
         state: &'a ClusterState,
-        expendable: impl Fn(&NodeRecord) -> K,
+        expendable: impl Fn(&NodeRecord, usize) -> K,
     ) -> Option<&'a NodeRecord> {
         let is_listed = |node, incarnation| {
             state
@@ -117,7 +136,13 @@ impl HealthBoard {
             }
         }
         let candidates = overdue.into_iter().filter_map(|node| state.node(node));
-        candidates.max_by_key(|node| (broken.get(&node.id).map(BTreeSet::len), expendable(node)))
+        candidates.max_by_key(|node| {
+            let mut peers = broken.remove(&node.id).unwrap_or_default();
+            let broken_links = peers.len();
+            let severed = self.severed.keys().filter(|(stayed, _)| *stayed == node.id);
+            peers.extend(severed.map(|&(_, removed)| removed));
+            (broken_links, expendable(node, peers.len()))
+        })
     }
 }
 

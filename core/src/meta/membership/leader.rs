@@ -128,6 +128,7 @@ impl Leader {
             && let Some(node) = self.unreachable_node(turn)
         {
             turn.notify(Notice::RemovingUnreachable(node.clone()));
+            self.board.on_unreachable(turn.time, node.id);
             failed.push(node);
         }
         let removals = failed.into_iter().map(|node| ClusterCommand::NodeLeft {
@@ -144,11 +145,12 @@ impl Leader {
         if !state.nodes().all(|node| self.board.of(node).is_some()) {
             return None;
         }
-        let expendable = |node: &NodeRecord| {
+        let expendable = |node: &NodeRecord, lost_peers: usize| {
             let is_unready = self.board.of(node).is_some_and(|report| !report.is_ready);
             let is_newcomer = self.board.is_newcomer(turn.time, node.id);
             (
                 turn.is_replaceable(node),
+                lost_peers,
                 is_unready,
                 !has_only_copy(state, node.id),
                 is_newcomer,
