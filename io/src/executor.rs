@@ -4,7 +4,6 @@
 mod cpus;
 mod mailbox;
 pub mod rt;
-mod short_sleep;
 mod wakeup;
 
 use std::cell::Cell;

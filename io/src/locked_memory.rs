@@ -14,8 +14,10 @@ use rollcall_core::limits;
 use crate::listener::take_host_lock;
 use crate::sys::{self, MappedPages};
 
-/// The buffer that each of an executor's three rings registers. glommio takes no less.
+/// The buffer that each of glommio's three rings registers. It takes no less.
 pub(crate) const REGISTERED_BYTES: usize = 64 << 10;
+/// The entries of each of those rings, which carry only the timer of the scheduler.
+pub(crate) const SCHEDULER_ENTRIES: u32 = 32;
 /// glommio refuses to start below this limit, whatever the kernel charges.
 const LIMIT_BYTES_MIN: u64 = 512 << 10;
 /// The executors that are not data cores: control and Raft.
@@ -28,11 +30,9 @@ const START_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of entries in a node's rings. Smaller rings cost more system calls in a burst, and lose nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RingSizes {
-    /// Submission entries of each of an executor's three rings.
-    pub(crate) executor_entries: u32,
-    /// Submission entries of a network ring. A core has one for Bolt and one for gRPC.
+    /// Submission entries of an executor's ring.
     pub(crate) submissions: u32,
-    /// Completion entries of a network ring.
+    /// Its completion entries.
     pub(crate) completions: u32,
 }
 
@@ -42,7 +42,6 @@ impl RingSizes {
 
     const fn divided_by(divisor: u32) -> Self {
         Self {
-            executor_entries: 1024 / divisor,
             submissions: limits::RING_SUBMISSIONS / divisor,
             completions: limits::RING_COMPLETIONS / divisor,
         }
@@ -55,16 +54,16 @@ impl RingSizes {
         let queues = |submissions: u32, completions: u32| {
             pages(512 + 4 * u64::from(submissions) + 16 * u64::from(completions))
         };
-        let depth = self.executor_entries;
-        // Linux before 5.12 rounds up to a power of two. It has no network rings.
-        let runtime_ring = entries(depth) + queues(depth, 2 * depth).next_power_of_two();
-        let executor = 3 * (runtime_ring + pages(REGISTERED_BYTES as u64));
-        let network_ring = entries(self.submissions)
-            + queues(self.submissions, self.completions)
-            + pages(16 * u64::from(limits::RECEIVE_BUFFERS));
-        // The journal's ring and the alarm of the DNS sockets.
-        let tiny_rings = 2 * (entries(2) + queues(2, 4));
-        OTHER_EXECUTORS * executor + cores as u64 * (executor + 2 * network_ring + tiny_rings)
+        let depth = SCHEDULER_ENTRIES;
+        let runtime_ring = entries(depth) + queues(depth, 2 * depth);
+        // Linux before 5.12 rounds up to a power of two.
+        let ring = entries(self.submissions)
+            + queues(self.submissions, self.completions).next_power_of_two();
+        let executor = 3 * (runtime_ring + pages(REGISTERED_BYTES as u64)) + ring;
+        // For Bolt and for gRPC.
+        let buffer_rings = 2 * pages(16 * u64::from(limits::RECEIVE_BUFFERS));
+        let dns_alarm = entries(2) + queues(2, 4);
+        OTHER_EXECUTORS * executor + cores as u64 * (executor + buffer_rings + dns_alarm)
     }
 }
 
@@ -177,8 +176,8 @@ mod tests {
             (fixed, with_one - fixed)
         };
 
-        assert_eq!(need_kib(RingSizes::FULL), (1152, 1264));
-        assert_eq!(need_kib(RingSizes::SMALLEST), (480, 360));
+        assert_eq!(need_kib(RingSizes::FULL), (1584, 816));
+        assert_eq!(need_kib(RingSizes::SMALLEST), (576, 312));
     }
 
     #[test]

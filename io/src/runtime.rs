@@ -5,7 +5,11 @@
 
 mod alarm;
 mod counter;
+mod driver;
 mod net;
+mod reactor;
+mod ring;
+mod source;
 mod task;
 
 use std::cell::Cell;
@@ -13,14 +17,14 @@ use std::future::Future;
 use std::io;
 use std::panic::resume_unwind;
 
-use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
-
 pub(crate) use alarm::ReadinessAlarm;
 pub(crate) use counter::Readable;
 pub(crate) use net::{TcpListener, TcpStream, UdpSocket};
+pub(crate) use reactor::{open_lane, set_event_loop};
+pub(crate) use ring::{Completion, Lane};
 pub(crate) use task::{TaskHandle, Timer, spawn, spawn_blocking, yield_now, yield_to_io};
 
-use crate::locked_memory::{REGISTERED_BYTES, RingSizes};
+use crate::locked_memory::RingSizes;
 use crate::sys;
 
 /// A runtime, with its parameters.
@@ -64,16 +68,7 @@ impl RuntimeBackend {
     {
         CURRENT.set(self);
         match self {
-            Self::IoUring(sizes) => {
-                let placement = cpu.map_or(Placement::Unbound, Placement::Fixed);
-                let executor = LocalExecutorBuilder::new(placement)
-                    .name(name)
-                    .io_memory(REGISTERED_BYTES)
-                    .ring_depth(sizes.executor_entries as usize)
-                    .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
-                    .make()?;
-                Ok(executor.run(async { main().await }))
-            }
+            Self::IoUring(sizes) => driver::run(name, cpu, sizes, main),
             Self::Epoll => run_on_epoll(name, cpu, main),
         }
     }

@@ -89,18 +89,6 @@ pub(crate) fn eventfd() -> io::Result<File> {
     owned(unsafe { libc::eventfd(0, libc::EFD_CLOEXEC) }).map(File::from)
 }
 
-/// Resets an eventfd without blocking. Returns false if it was zero, or if the kernel lacks
-/// `RWF_NOWAIT` for it (before Linux 5.8).
-pub(crate) fn take_count(eventfd: BorrowedFd<'_>) -> bool {
-    let mut count = 0_u64;
-    let room = libc::iovec {
-        iov_base: (&raw mut count).cast(),
-        iov_len: size_of::<u64>(),
-    };
-    // SAFETY: the kernel writes at most the eight bytes of `count`, which lives across the call.
-    unsafe { libc::preadv2(eventfd.as_raw_fd(), &room, 1, -1, libc::RWF_NOWAIT) > 0 }
-}
-
 /// A timer that is readable when it has fired.
 pub(crate) struct TimerFd(File);
 
@@ -174,15 +162,6 @@ impl Epoll {
         // SAFETY: both descriptors are open for the length of the call, `event` lives across it.
         check(unsafe { libc::epoll_ctl(self.0.as_raw_fd(), operation, fd.as_raw_fd(), &mut event) })
             .map(drop)
-    }
-
-    /// Blocks until something is ready, or for `at_most` in whole milliseconds. A completion in any
-    /// ring of this thread interrupts it.
-    pub(crate) fn wait(&self, at_most: Duration) {
-        let mut ready = libc::epoll_event { events: 0, u64: 0 };
-        let at_most_ms = libc::c_int::try_from(at_most.as_millis()).unwrap_or(libc::c_int::MAX);
-        // SAFETY: the kernel writes at most one entry into `ready`.
-        unsafe { libc::epoll_wait(self.0.as_raw_fd(), &raw mut ready, 1, at_most_ms) };
     }
 
     /// Fills `ready` with the pending events without blocking, and returns their number.
@@ -399,7 +378,7 @@ pub(crate) fn allowed_cpus() -> io::Result<Vec<usize>> {
 
 /// Creates an io_uring with the flags that the ring transport needs. Fails on kernels before 6.1.
 pub(crate) fn build_ring(submissions: u32, completions: u32) -> io::Result<IoUring> {
-    // DEFER_TASKRUN is omitted on purpose: with it, a core that sleeps in another ring is woken only
+    // DEFER_TASKRUN is omitted on purpose: with it, a thread that sleeps outside the ring is woken only
     // after an RCU grace period, 5 ms later.
     IoUring::builder()
         .setup_single_issuer()

@@ -105,3 +105,5 @@ pub const POOLED_PARTS_MAX: usize = 1024;
 pub const POOLED_BUFFER_BYTES_MAX: usize = 64 << 10;
 /// The accept backlog of a listener.
 pub const LISTEN_BACKLOG: i32 = 4096;
+/// Maximum number of jobs that wait for an executor's blocking thread. The tasks of further ones wait and retry.
+pub const BLOCKING_JOBS_MAX: usize = 1024;

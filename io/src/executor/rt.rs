@@ -1,6 +1,5 @@
 //! Tasks, timers and blocking work on the current executor, whichever runtime it has.
 
-use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,10 +12,6 @@ use crate::clock::Clock;
 use crate::runtime::{self, Readable, Timer};
 use crate::sys;
 
-thread_local! {
-    static OTHERS_RAN: Cell<bool> = const { Cell::new(false) };
-}
-
 /// Spawns a task on this executor.
 ///
 /// The task is scheduled, never run on the caller's stack, so it cannot conflict with a borrow that
@@ -26,20 +21,7 @@ pub fn spawn(future: impl Future<Output = ()> + 'static) {
 }
 
 /// Not generic, so that the task code of both runtimes is compiled once for all tasks.
-fn spawn_boxed(mut future: Pin<Box<dyn Future<Output = ()>>>) {
-    spawn_untracked(poll_fn(move |context| {
-        OTHERS_RAN.set(true);
-        future.as_mut().poll(context)
-    }));
-}
-
-/// Whether a task from [`spawn`] has run since the last call.
-pub(super) fn take_others_ran() -> bool {
-    OTHERS_RAN.take()
-}
-
-/// Spawns a task that [`take_others_ran`] ignores.
-pub(super) fn spawn_untracked(future: impl Future<Output = ()> + 'static) {
+fn spawn_boxed(future: Pin<Box<dyn Future<Output = ()>>>) {
     drop(runtime::spawn(future));
 }
 
@@ -81,7 +63,7 @@ pub async fn timeout<T>(duration: Duration, future: impl Future<Output = T>) -> 
     .await
 }
 
-/// Sleeps. Use only a few such timers per executor: a task can hold at most 32,767 wakers.
+/// Sleeps.
 pub async fn sleep(duration: Duration) {
     Timer::new(duration).await;
 }

@@ -1,4 +1,4 @@
-//! How a core sleeps and is woken: one eventfd that its io_uring, other cores and signal handlers
+//! How a core sleeps and is woken: one eventfd that other cores and signal handlers
 //! write to.
 //!
 //! No wake-up is lost if both sides keep this order. A producer publishes its work, then checks for
@@ -17,8 +17,7 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 
 use super::rt;
-use super::short_sleep::ShortSleep;
-use crate::runtime::{Readable, RuntimeBackend};
+use crate::runtime::{self, Readable, RuntimeBackend};
 use crate::sys::TimerFd;
 use crate::wake_handle::WakeHandle;
 
@@ -43,9 +42,8 @@ pub struct Wakeup {
     read: Option<Pin<Box<dyn Future<Output = ()>>>>,
     /// The sleeps that have ended without that read.
     local_wakes: u32,
-    /// `None` on epoll, where readiness alarms need the reactor to run, and sleeping in the reactor
-    /// is cheap.
-    short_sleep: Option<ShortSleep>,
+    /// The reactor runs only when no task is ready, as on epoll. On io_uring it runs between all turns.
+    reactor_needs_sleep: bool,
     turns: Rc<Cell<u64>>,
     /// The time of the first turn since the runtime last polled the kernel.
     working_since: Option<Instant>,
@@ -57,7 +55,8 @@ impl Wakeup {
     pub fn new(wake_handle: &WakeHandle) -> io::Result<Self> {
         let (timer, turns) = (TimerFd::new()?, Rc::default());
         let fired = Readable::new(timer.file().try_clone()?)?;
-        rt::spawn_untracked(wake_periodically(
+        runtime::set_event_loop(wake_handle);
+        rt::spawn(wake_periodically(
             timer,
             fired,
             Rc::clone(&turns),
@@ -69,10 +68,7 @@ impl Wakeup {
             eventfd: Rc::new(Readable::new(eventfd.into())?),
             read: None,
             local_wakes: 0,
-            short_sleep: match RuntimeBackend::current() {
-                RuntimeBackend::IoUring(_) => Some(ShortSleep::new(wake_handle)?),
-                RuntimeBackend::Epoll => None,
-            },
+            reactor_needs_sleep: RuntimeBackend::current() == RuntimeBackend::Epoll,
             turns,
             working_since: None,
             shares_cpu: false,
@@ -95,14 +91,11 @@ impl Wakeup {
     /// poll the kernel. `now` may come from any clock, but always the same one.
     pub async fn yield_turn(&mut self, now: Instant) {
         self.turns.update(|turns| turns + 1);
-        if let Some(short_sleep) = &mut self.short_sleep {
-            short_sleep.on_work(now);
-        }
         if self.shares_cpu {
             std::thread::yield_now();
         }
         let since = *self.working_since.get_or_insert(now);
-        if now.since(since) >= RUNTIME_POLL_INTERVAL {
+        if self.reactor_needs_sleep && now.since(since) >= RUNTIME_POLL_INTERVAL {
             self.wake_handle.wake();
             self.sleep_in_runtime(false).await;
         } else {
@@ -120,20 +113,11 @@ impl Wakeup {
         fence(Ordering::SeqCst);
         if !is_quiet() {
             rt::yield_now().await;
-        } else if !self.sleep_briefly().await {
-            self.sleep_in_runtime(self.local_wakes < LOCAL_WAKES_MAX)
+        } else {
+            self.sleep_in_runtime(!self.reactor_needs_sleep || self.local_wakes < LOCAL_WAKES_MAX)
                 .await;
         }
         self.wake_handle.set_asleep(false);
-    }
-
-    /// Sleeps briefly without the runtime, if possible. Returns whether the core was woken.
-    async fn sleep_briefly(&mut self) -> bool {
-        match &mut self.short_sleep {
-            // A pending read would consume the wake-up.
-            Some(short_sleep) if self.read.is_none() => short_sleep.wait().await,
-            _ => false,
-        }
     }
 
     /// Leaves the thread to the runtime until the core is woken.
@@ -158,7 +142,7 @@ impl Wakeup {
         if has_read.await {
             (self.read, self.local_wakes) = (None, 0);
         } else {
-            self.local_wakes += 1;
+            self.local_wakes = self.local_wakes.saturating_add(1);
         }
         self.working_since = None;
     }
@@ -231,10 +215,17 @@ mod tests {
         let wake_handle = WakeHandle::new().expect("a descriptor");
 
         let ended = run_control(&wake_handle, |mut wakeup| async move {
-            for _ in 0..100 {
+            let is_done = Rc::new(Cell::new(false));
+            let (done, started) = (Rc::clone(&is_done), Clock::monotonic());
+            rt::spawn(async move {
+                rt::sleep(Duration::from_millis(1)).await;
+                rt::on_thread(|| ()).await;
+                done.set(rt::spawn_blocking(|| ()).await.is_ok());
+            });
+            while !is_done.get() {
                 wakeup.yield_turn(Clock::monotonic()).await;
                 wake_from_a_task(&mut wakeup).await;
-                assert!(wakeup.local_wakes <= LOCAL_WAKES_MAX);
+                assert!(Clock::monotonic().since(started) < Duration::from_secs(60));
             }
         });
 

@@ -1,4 +1,4 @@
-//! The journal's writes and syncs on a private io_uring, one at a time, without blocking the core.
+//! The journal's writes and syncs on the core's ring, one at a time, without blocking the core.
 //!
 //! The kernel writes with a worker on the core's CPU, or inline if the file system can guarantee
 //! not to block (XFS, Btrfs). Measured on one otherwise idle CPU with ext4, for a 300-byte write,
@@ -9,23 +9,20 @@
 //! | this ring | 10 us | 7 us |
 //! | a dedicated thread | 17 us | 22 us |
 //! | the same on another CPU | 54 us | 70 us |
-//! | the runtime's ring | 27 us | 23 us |
+//! | glommio's rings | 27 us | 23 us |
 
+use std::collections::VecDeque;
 use std::ffi::CString;
 use std::fs::File as OsFile;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::sync::Arc;
-use std::sync::atomic::{Ordering, fence};
 
-use io_uring::{IoUring, opcode, squeue, types};
+use io_uring::{opcode, squeue, types};
 
 use super::{FileSteps, StepResult};
+use crate::runtime::{Completion, Lane, open_lane};
 use crate::sys;
-use crate::sys::build_ring;
-
-/// One operation at a time, plus room for one that could not be submitted at once.
-const ENTRIES: u32 = 2;
 
 /// The operation in the kernel, with the memory that it reads.
 enum InFlightStep {
@@ -35,21 +32,18 @@ enum InFlightStep {
     Sync,
 }
 
-/// A ring for one operation at a time. It is created, used and dropped on the core's thread.
+/// A lane for one operation at a time. It is created, used and dropped on the core's thread.
 pub(super) struct FileRing {
-    ring: IoUring,
+    lane: Lane,
+    completions: VecDeque<Completion>,
     in_flight: Option<InFlightStep>,
 }
 
 impl FileRing {
-    /// Creates a ring that signals the given eventfd after [`FileSteps::prepare_sleep`].
     pub(super) fn new(eventfd: BorrowedFd<'_>) -> io::Result<Self> {
-        // Kernels before 6.1 lack the network ring's flags, but any ring works here.
-        let mut ring = build_ring(ENTRIES, 2 * ENTRIES).or_else(|_| IoUring::new(ENTRIES))?;
-        ring.submitter().register_eventfd(eventfd.as_raw_fd())?;
-        ring.completion().disable_eventfd();
         Ok(Self {
-            ring,
+            lane: open_lane(eventfd)?,
+            completions: VecDeque::new(),
             in_flight: None,
         })
     }
@@ -62,22 +56,9 @@ impl FileRing {
         );
         // SAFETY: the entry points to heap memory owned by `in_flight`, which is kept until the
         // completion arrives, or else leaked.
-        let pushed = unsafe { self.ring.submission().push(&entry) };
-        pushed.expect("the queue has room for the only operation in flight");
+        unsafe { self.lane.push(entry) };
         self.in_flight = Some(in_flight);
-        self.enter();
-    }
-
-    /// Submits queued entries and lets the kernel post completions. Makes no system call if there
-    /// are neither.
-    fn enter(&mut self) {
-        let submissions = self.ring.submission();
-        let has_work = !submissions.is_empty() || submissions.taskrun();
-        drop(submissions);
-        if has_work {
-            // On EBUSY, EINTR or ENOMEM the entry stays queued for the next call.
-            let _ = self.ring.submit();
-        }
+        self.lane.enter();
     }
 }
 
@@ -111,11 +92,9 @@ impl FileSteps for FileRing {
 
     fn poll(&mut self) -> Option<StepResult> {
         self.in_flight.as_ref()?;
-        self.ring.completion().disable_eventfd();
-        if self.ring.completion().is_empty() {
-            self.enter();
-        }
-        let result = self.ring.completion().next()?.result();
+        self.lane.enter();
+        self.lane.take(&mut self.completions, 1);
+        let result = self.completions.pop_front()?.result;
         let error = || io::Error::from_raw_os_error(-result);
         let done = || if result < 0 { Err(error()) } else { Ok(()) };
         let ended = match self.in_flight.take()? {
@@ -133,26 +112,15 @@ impl FileSteps for FileRing {
     }
 
     fn prepare_sleep(&mut self) -> bool {
-        if self.in_flight.is_none() {
-            return true;
-        }
-        self.ring.completion().enable_eventfd();
-        // The kernel checks the flag after posting a completion, so check for completions after
-        // setting the flag.
-        fence(Ordering::SeqCst);
-        let submissions = self.ring.submission();
-        let nothing_waits = submissions.is_empty() && !submissions.taskrun();
-        drop(submissions);
-        let is_quiet = nothing_waits && self.ring.completion().is_empty();
-        if !is_quiet {
-            self.ring.completion().disable_eventfd();
-        }
-        is_quiet
+        self.in_flight.is_none() || self.lane.prepare_sleep()
     }
 }
 
 impl Drop for FileRing {
     fn drop(&mut self) {
+        if self.in_flight.is_some() {
+            self.lane.leak();
+        }
         // The kernel may still read this memory, so it must be leaked.
         std::mem::forget(self.in_flight.take());
     }

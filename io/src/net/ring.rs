@@ -1,7 +1,7 @@
-//! The preferred transport: one private io_uring per core for accept, receive and send.
+//! The preferred transport: accept, receive and send on the core's io_uring.
 //!
 //! It uses multishot accept and receive with one ring of provided buffers, and one send per dirty
-//! connection and turn. Completions run when the core polls, and signal its eventfd only while it
+//! connection and turn. Completions run when the core polls, and wake it only while it
 //! sleeps.
 
 mod buffers;
@@ -25,12 +25,18 @@ use super::settings::NetOptions;
 use super::transport::{
     Chunk, SocketEvent, SocketKey, SocketTransport, TransportErrors, lacks_resource,
 };
+use crate::runtime::Completion;
 use buffers::SharedBuffers;
-use operation::{Completion, RingOperation, key_of, user_data};
+use operation::{RingOperation, key_of, user_data};
 use queues::RingQueues;
 use sending::SendMessage;
 
-/// A core's ring. It is created, used and dropped on the core's thread.
+const TIMER_KEY: SocketKey = SocketKey {
+    slot: 0,
+    generation: 0,
+};
+
+/// The sockets of one protocol. It is created, used and dropped on the core's thread.
 pub(crate) struct NetRing {
     queues: RingQueues,
     buffers: SharedBuffers,
@@ -87,12 +93,14 @@ impl NetRing {
         eventfd: BorrowedFd<'_>,
         settings: &NetOptions,
     ) -> io::Result<Self> {
-        let queues = RingQueues::new(eventfd)?;
-        let (count, bytes) = (settings.receive_buffers, settings.receive_buffer_bytes);
-        let buffers = SharedBuffers::register(&queues.submitter(), count, bytes)?;
         for listener in &listeners {
             listener.set_nonblocking(false)?;
         }
+        let queues = RingQueues::new(eventfd)?;
+        let (count, bytes) = (settings.receive_buffers, settings.receive_buffer_bytes);
+        let buffers = queues.lane.with_submitter(|it| {
+            SharedBuffers::register(it, queues.lane.buffer_group(), count, bytes)
+        })?;
         let listening = |socket| RingListener {
             socket: Some(socket),
             is_armed: false,
@@ -139,7 +147,8 @@ impl NetRing {
             }
             socket.receive = ReceiveState::Armed;
             let fd = fd_of(socket);
-            let entry = opcode::RecvMulti::new(types::Fd(fd), buffers::GROUP).build();
+            let entry =
+                opcode::RecvMulti::new(types::Fd(fd), self.queues.lane.buffer_group()).build();
             self.queues
                 .push(entry.user_data(user_data(RingOperation::Receive, key)));
         }
@@ -292,22 +301,12 @@ impl NetRing {
         let left = deadline.since(now).max(Duration::from_nanos(1));
         *self.timer.duration = types::Timespec::from(left);
         let timespec: *const types::Timespec = &raw const *self.timer.duration;
-        let timer = user_data(
-            RingOperation::Timer,
-            SocketKey {
-                slot: 0,
-                generation: 0,
-            },
-        );
+        let timer = user_data(RingOperation::Timer, TIMER_KEY);
         if was_armed {
-            let entry = opcode::TimeoutUpdate::new(timer, timespec).build();
-            self.queues.push(entry.user_data(user_data(
-                RingOperation::Cancel,
-                SocketKey {
-                    slot: 0,
-                    generation: 0,
-                },
-            )));
+            let entry =
+                opcode::TimeoutUpdate::new(self.queues.lane.target(timer), timespec).build();
+            self.queues
+                .push(entry.user_data(user_data(RingOperation::Cancel, TIMER_KEY)));
         } else {
             self.queues
                 .push(opcode::Timeout::new(timespec).build().user_data(timer));
@@ -380,7 +379,7 @@ impl SocketTransport for NetRing {
     fn close_listeners(&mut self) {
         self.accept(false);
         // The pending accept holds the socket until its cancel is submitted.
-        self.queues.enter();
+        self.queues.lane.enter();
         for listening in &mut self.listeners {
             listening.socket = None;
         }
@@ -492,22 +491,36 @@ impl SocketTransport for NetRing {
     fn submit(&mut self) {
         self.arm_receives();
         self.arm_accepts();
-        self.queues.enter();
+        self.queues.lane.enter();
     }
 
     fn prepare_sleep(&mut self, now: Instant, deadline: Option<Instant>) -> bool {
+        // The call that sleeps submits them.
         self.arm_timer(now, deadline);
-        self.submit();
+        self.arm_receives();
+        self.arm_accepts();
         self.released.is_empty() && self.queues.prepare_sleep()
     }
 
     fn errors(&self) -> TransportErrors {
-        self.queues.errors
+        TransportErrors {
+            completion_overflows: self.queues.lane.overflows,
+            failed_submits: self.queues.lane.failed_submits,
+            ..self.queues.errors
+        }
     }
 }
 
 impl Drop for NetRing {
     fn drop(&mut self) {
+        self.accept(false);
+        self.queues.cancel(RingOperation::Timer, TIMER_KEY);
+        for slot in 0..self.sockets.len() {
+            self.release(SocketKey {
+                slot: slot as u32,
+                generation: self.sockets[slot].generation,
+            });
+        }
         if !self.queues.finish() {
             // The kernel may still read the sends and write to the buffers, so they must be leaked.
             self.buffers.leak();

@@ -24,7 +24,7 @@ pub(crate) struct ReadinessAlarm {
 }
 
 enum AlarmBackend {
-    /// glommio cannot wait for an epoll instance, but a tiny ring can.
+    /// A tiny ring, which also works on a thread without an executor.
     IoUring { ring: Box<IoUring>, epoll: OwnedFd },
     Epoll {
         epoll: AsyncFd<File>,

@@ -2,32 +2,27 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
-use std::os::fd::{AsFd, FromRawFd, IntoRawFd};
+use std::os::fd::AsFd;
 use std::time::Duration;
 
-use glommio::io::BufferedFile;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
+use super::source::{Direction, Source};
 use super::{RuntimeBackend, Timer};
 use crate::sys;
 
 /// A counter that tasks of the current executor can wait for.
 pub(crate) enum Readable {
-    IoUring(BufferedFile),
+    IoUring(Source<File>),
     Epoll(AsyncFd<File>),
 }
 
 impl Readable {
     /// Takes over a counter. No other executor may read it.
-    #[expect(unsafe_code, reason = "glommio accepts only raw descriptors")]
     pub(crate) fn new(counter: File) -> io::Result<Self> {
         match RuntimeBackend::current() {
-            RuntimeBackend::IoUring(_) => {
-                // SAFETY: the descriptor is open and owned, and its ownership goes into the glommio file.
-                let file = unsafe { BufferedFile::from_raw_fd(counter.into_raw_fd()) };
-                Ok(Self::IoUring(file))
-            }
+            RuntimeBackend::IoUring(_) => Source::new(counter).map(Self::IoUring),
             RuntimeBackend::Epoll => {
                 sys::set_nonblocking(counter.as_fd())?;
                 watch(counter).map(Self::Epoll)
@@ -38,7 +33,12 @@ impl Readable {
     /// Waits until the counter is not zero, and resets it. The reactor runs at least once meanwhile.
     pub(crate) async fn next(&self) {
         let read = match self {
-            Self::IoUring(file) => file.read_at(0, 8).await.map(drop).map_err(Into::into),
+            Self::IoUring(file) => {
+                file.expect_blocking(Direction::Read);
+                file.when(Direction::Read, |mut it| it.read(&mut [0; 8]))
+                    .await
+                    .map(drop)
+            }
             Self::Epoll(file) => read_when_ready(file).await,
         };
         if let Err(error) = read {

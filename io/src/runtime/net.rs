@@ -1,28 +1,27 @@
 //! Sockets that belong to the current executor: HTTP connections, links between nodes, and outgoing connections.
 //!
-//! Sockets are bound with std or socket2 and handed over, because glommio's own `bind` panics on errors. Bolt and gRPC clients do not come
+//! Sockets are bound with std or socket2 and handed over. Bolt and gRPC clients do not come
 //! through here; see [`crate::net`].
-#![expect(
-    unsafe_code,
-    reason = "glommio accepts sockets only as raw descriptors"
-)]
 
-use std::io::{self, ErrorKind};
+use std::future::poll_fn;
+use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{self, SocketAddr};
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, IntoRawFd};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_io::{AsyncRead, AsyncWrite};
-use socket2::SockRef;
+use socket2::{Domain, SockRef, Socket, Type};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
 use super::RuntimeBackend;
+use super::reactor::Sleep;
+use super::source::{Direction, Source};
 
 /// A listening TCP socket.
 pub(crate) enum TcpListener {
-    IoUring(glommio::net::TcpListener),
+    IoUring(Source<net::TcpListener>),
     Epoll(tokio::net::TcpListener),
 }
 
@@ -32,15 +31,18 @@ impl TcpListener {
             socket.set_nonblocking(true)?;
             return tokio::net::TcpListener::from_std(socket).map(Self::Epoll);
         }
-        // SAFETY: the descriptor is a listening TCP socket, and `into_raw_fd` gives up our ownership of it.
-        let listener = unsafe { glommio::net::TcpListener::from_raw_fd(socket.into_raw_fd()) };
-        Ok(Self::IoUring(listener))
+        Source::new(socket).map(Self::IoUring)
     }
 
-    /// Waits for a connection. Dropping the future can lose one on io_uring; shut the socket down to end the wait.
+    /// Waits for a connection. A shutdown of the socket ends the wait.
     pub(crate) async fn accept(&self) -> io::Result<TcpStream> {
         Ok(match self {
-            Self::IoUring(listener) => TcpStream::IoUring(listener.accept().await?),
+            Self::IoUring(listener) => TcpStream::from_std(
+                listener
+                    .when(Direction::Read, net::TcpListener::accept)
+                    .await?
+                    .0,
+            )?,
             Self::Epoll(listener) => TcpStream::Epoll(listener.accept().await?.0),
         })
     }
@@ -49,7 +51,7 @@ impl TcpListener {
 /// A TCP connection.
 #[derive(Debug)]
 pub(crate) enum TcpStream {
-    IoUring(glommio::net::TcpStream),
+    IoUring(Source<net::TcpStream>),
     Epoll(tokio::net::TcpStream),
 }
 
@@ -59,31 +61,50 @@ impl TcpStream {
             socket.set_nonblocking(true)?;
             return tokio::net::TcpStream::from_std(socket).map(Self::Epoll);
         }
-        // SAFETY: the descriptor is a connected TCP socket, and `into_raw_fd` gives up our ownership of it.
-        let stream = unsafe { glommio::net::TcpStream::from_raw_fd(socket.into_raw_fd()) };
-        Ok(Self::IoUring(stream))
+        Source::new(socket).map(Self::IoUring)
     }
 
     pub(crate) async fn connect_timeout(to: SocketAddr, timeout: Duration) -> io::Result<Self> {
+        let timed_out = || io::Error::new(ErrorKind::TimedOut, "connection timed out");
         if RuntimeBackend::current() == RuntimeBackend::Epoll {
             let connected = tokio::time::timeout(timeout, tokio::net::TcpStream::connect(to)).await;
-            let timed_out = |_| io::Error::new(ErrorKind::TimedOut, "connection timed out");
-            return connected.map_err(timed_out)?.map(Self::Epoll);
+            return connected.map_err(|_| timed_out())?.map(Self::Epoll);
         }
-        let stream = glommio::net::TcpStream::connect_timeout(to, timeout).await?;
+        let stream = Source::new(net::TcpStream::from(Socket::new(
+            Domain::for_address(to),
+            Type::STREAM,
+            None,
+        )?))?;
+        // A repeated call returns the outcome of the first.
+        let connect = |socket: &net::TcpStream| {
+            SockRef::from(socket)
+                .connect(&to.into())
+                .map_err(|error| match error.raw_os_error() {
+                    Some(libc::EINPROGRESS | libc::EALREADY) => ErrorKind::WouldBlock.into(),
+                    _ => error,
+                })
+        };
+        let mut deadline = Sleep::new(timeout);
+        poll_fn(
+            |context| match stream.poll(Direction::Write, context, connect) {
+                Poll::Pending => deadline.poll(context).map(|()| Err(timed_out())),
+                ended => ended,
+            },
+        )
+        .await?;
         Ok(Self::IoUring(stream))
     }
 
     pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
         match self {
-            Self::IoUring(stream) => Ok(stream.peer_addr()?),
+            Self::IoUring(stream) => stream.inner.peer_addr(),
             Self::Epoll(stream) => stream.peer_addr(),
         }
     }
 
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
-            Self::IoUring(stream) => Ok(stream.local_addr()?),
+            Self::IoUring(stream) => stream.inner.local_addr(),
             Self::Epoll(stream) => stream.local_addr(),
         }
     }
@@ -95,7 +116,7 @@ impl TcpStream {
     /// Waits for bytes and copies them without consuming them.
     pub(crate) async fn peek(&self, into: &mut [u8]) -> io::Result<usize> {
         match self {
-            Self::IoUring(stream) => Ok(stream.peek(into).await?),
+            Self::IoUring(stream) => stream.when(Direction::Read, |it| it.peek(into)).await,
             Self::Epoll(stream) => stream.peek(into).await,
         }
     }
@@ -104,8 +125,7 @@ impl TcpStream {
 impl AsFd for TcpStream {
     fn as_fd(&self) -> BorrowedFd<'_> {
         match self {
-            // SAFETY: the stream keeps its descriptor open for as long as it is borrowed.
-            Self::IoUring(stream) => unsafe { BorrowedFd::borrow_raw(stream.as_raw_fd()) },
+            Self::IoUring(stream) => stream.inner.as_fd(),
             Self::Epoll(stream) => stream.as_fd(),
         }
     }
@@ -118,7 +138,13 @@ impl AsyncRead for TcpStream {
         into: &mut [u8],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::IoUring(stream) => Pin::new(stream).poll_read(context, into),
+            Self::IoUring(stream) => {
+                let read = ready!(stream.poll(Direction::Read, context, |mut it| it.read(into)))?;
+                if (1..into.len()).contains(&read) {
+                    stream.expect_blocking(Direction::Read);
+                }
+                Poll::Ready(Ok(read))
+            }
             Self::Epoll(stream) => {
                 let mut into = ReadBuf::new(into);
                 ready!(Pin::new(stream).poll_read(context, &mut into))?;
@@ -135,7 +161,9 @@ impl AsyncWrite for TcpStream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::IoUring(stream) => Pin::new(stream).poll_write(context, bytes),
+            Self::IoUring(stream) => {
+                stream.poll(Direction::Write, context, |mut it| it.write(bytes))
+            }
             Self::Epoll(stream) => Pin::new(stream).poll_write(context, bytes),
         }
     }
@@ -147,7 +175,7 @@ impl AsyncWrite for TcpStream {
 
     fn poll_close(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Self::IoUring(stream) => Pin::new(stream).poll_close(context),
+            Self::IoUring(stream) => Poll::Ready(stream.inner.shutdown(net::Shutdown::Write)),
             Self::Epoll(stream) => Pin::new(stream).poll_shutdown(context),
         }
     }
@@ -156,7 +184,7 @@ impl AsyncWrite for TcpStream {
 /// The receiving side of a connected UDP socket.
 #[derive(Debug)]
 pub(crate) enum UdpSocket {
-    IoUring(glommio::net::UdpSocket),
+    IoUring(Source<net::UdpSocket>),
     Epoll(tokio::net::UdpSocket),
 }
 
@@ -166,15 +194,13 @@ impl UdpSocket {
             socket.set_nonblocking(true)?;
             return tokio::net::UdpSocket::from_std(socket).map(Self::Epoll);
         }
-        // SAFETY: the descriptor is a UDP socket, and `into_raw_fd` gives up our ownership of it.
-        let socket = unsafe { glommio::net::UdpSocket::from_raw_fd(socket.into_raw_fd()) };
-        Ok(Self::IoUring(socket))
+        Source::new(socket).map(Self::IoUring)
     }
 
     /// Waits for a datagram, or for an error such as "port unreachable".
     pub(crate) async fn recv(&self, into: &mut [u8]) -> io::Result<usize> {
         match self {
-            Self::IoUring(socket) => Ok(socket.recv(into).await?),
+            Self::IoUring(socket) => socket.when(Direction::Read, |it| it.recv(into)).await,
             Self::Epoll(socket) => socket.recv(into).await,
         }
     }

@@ -7,7 +7,8 @@ use std::task::{Context, Poll};
 use std::thread;
 use std::time::Duration;
 
-use super::RuntimeBackend;
+use super::reactor::Sleep;
+use super::{RuntimeBackend, driver};
 
 /// The result of a task, or `None` if its executor stopped first. The task keeps running when the handle is dropped.
 pub(crate) enum TaskHandle<T> {
@@ -31,11 +32,7 @@ impl<T> Future for TaskHandle<T> {
 /// The task code of both runtimes is compiled for each `T`, so generic callers pass a boxed `dyn Future`.
 pub(crate) fn spawn<T: Future + 'static>(future: T) -> TaskHandle<T::Output> {
     match RuntimeBackend::current() {
-        RuntimeBackend::IoUring(_) => {
-            let queue = glommio::executor().current_task_queue();
-            let task = glommio::spawn_local_into(future, queue);
-            TaskHandle::IoUring(task.expect("the queue of the running task exists").detach())
-        }
+        RuntimeBackend::IoUring(_) => TaskHandle::IoUring(driver::spawn(future)),
         RuntimeBackend::Epoll => TaskHandle::Epoll(tokio::task::spawn_local(future)),
     }
 }
@@ -46,7 +43,13 @@ pub(crate) async fn spawn_blocking<R: Send + 'static>(
 ) -> thread::Result<R> {
     let work = move || catch_unwind(AssertUnwindSafe(work));
     match RuntimeBackend::current() {
-        RuntimeBackend::IoUring(_) => glommio::executor().spawn_blocking(work).await,
+        RuntimeBackend::IoUring(_) => {
+            let (sender, result) = futures_channel::oneshot::channel();
+            driver::submit_blocking(Box::new(move || drop(sender.send(work())))).await;
+            result
+                .await
+                .unwrap_or_else(|cancelled| Err(Box::new(cancelled)))
+        }
         RuntimeBackend::Epoll => {
             let ended = tokio::task::spawn_blocking(work).await;
             ended.unwrap_or_else(|cancelled| Err(Box::new(cancelled)))
@@ -56,9 +59,6 @@ pub(crate) async fn spawn_blocking<R: Send + 'static>(
 
 /// Lets the tasks run that are ready, without a system call.
 pub(crate) async fn yield_now() {
-    if RuntimeBackend::current() != RuntimeBackend::Epoll {
-        return glommio::executor().yield_now().await;
-    }
     // tokio's own `yield_now` calls `epoll_wait` each time.
     let mut has_yielded = false;
     poll_fn(|context| {
@@ -74,25 +74,25 @@ pub(crate) async fn yield_now() {
 /// Lets the other tasks run, and the reactor look for I/O.
 pub(crate) async fn yield_to_io() {
     match RuntimeBackend::current() {
-        RuntimeBackend::IoUring(_) => glommio::executor().yield_task_queue_now().await,
+        RuntimeBackend::IoUring(_) => yield_now().await,
         RuntimeBackend::Epoll => tokio::task::yield_now().await,
     }
 }
 
 /// A future that is ready after a duration, never before.
 pub(crate) enum Timer {
-    IoUring(glommio::timer::Timer),
+    IoUring(Sleep),
     Epoll(Pin<Box<tokio::time::Sleep>>),
 }
 
 impl Timer {
-    /// Longer durations are cut to this one, because glommio panics when a deadline overflows.
+    /// Longer durations are cut to this one, so that no deadline overflows.
     pub(super) const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
     pub(crate) fn new(duration: Duration) -> Self {
         let duration = duration.min(Self::DURATION_MAX);
         match RuntimeBackend::current() {
-            RuntimeBackend::IoUring(_) => Self::IoUring(glommio::timer::Timer::new(duration)),
+            RuntimeBackend::IoUring(_) => Self::IoUring(Sleep::new(duration)),
             RuntimeBackend::Epoll => Self::Epoll(Box::pin(tokio::time::sleep(duration))),
         }
     }
@@ -103,7 +103,7 @@ impl Future for Timer {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         match self.get_mut() {
-            Self::IoUring(timer) => Pin::new(timer).poll(context).map(drop),
+            Self::IoUring(timer) => timer.poll(context),
             Self::Epoll(timer) => timer.as_mut().poll(context),
         }
     }

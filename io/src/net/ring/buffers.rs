@@ -13,9 +13,6 @@ use io_uring::types::BufRingEntry;
 use crate::net::transport::Chunk;
 use crate::sys::MappedPages;
 
-/// The only buffer group of a core's ring.
-pub(super) const GROUP: u16 = 0;
-
 /// Buffers of one size. Each belongs either to the kernel or to one [`Chunk`].
 pub(super) struct SharedBuffers {
     entries: MappedPages,
@@ -27,9 +24,10 @@ pub(super) struct SharedBuffers {
 
 impl SharedBuffers {
     /// Allocates `count` buffers and provides them all to the kernel. The result must outlive the
-    /// ring.
+    /// registration.
     pub(super) fn register(
         submitter: &Submitter<'_>,
+        group: u16,
         count: u16,
         buffer_bytes: u32,
     ) -> io::Result<Self> {
@@ -46,12 +44,12 @@ impl SharedBuffers {
             buffer_bytes,
             tail: 0,
         };
-        // SAFETY: the entries are page-aligned, `count` long, zeroed, and live until after the ring is closed.
+        // SAFETY: the entries are page-aligned, `count` long, zeroed, and live until they are unregistered.
         unsafe {
             submitter.register_buf_ring_with_flags(
                 buffers.entries.start() as u64,
                 count,
-                GROUP,
+                group,
                 0,
             )?
         };

@@ -3,14 +3,7 @@
 
 use crate::net::transport::SocketKey;
 
-/// The result of an operation, or one result of a multishot operation.
-pub(super) struct Completion {
-    pub(super) user_data: u64,
-    pub(super) result: i32,
-    pub(super) flags: u32,
-}
-
-/// The kind of an operation, in the top byte of its user data. The slot and generation follow.
+/// The kind of an operation, in bits 56 to 58 of its user data. The slot and generation follow.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum RingOperation {

@@ -1,0 +1,162 @@
+//! Runs a glommio executor that sleeps in the ring of its [`Reactor`].
+//!
+//! glommio's own sleep enters three rings, and calls `membarrier`, which interrupts every other core. So the root task
+//! is always ready. When it runs twice in a row, no other task is ready, and it sleeps for the whole executor.
+//! glommio would not notice a wake-up from another thread then, so each task gets a waker that signals the ring.
+
+use std::cell::{Cell, RefCell};
+use std::fs::File;
+use std::future::{Future, poll_fn};
+use std::io::{self, Read, Write};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::mpsc::{self, SyncSender, TrySendError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread;
+use std::time::Duration;
+
+use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
+use rollcall_core::limits;
+
+use super::reactor::{Reactor, Sleep};
+use super::source::{Direction, Source};
+use crate::locked_memory::{REGISTERED_BYTES, RingSizes, SCHEDULER_ENTRIES};
+use crate::sys;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+thread_local! {
+    static HAS_RUN: Cell<bool> = const { Cell::new(false) };
+    static CURRENT: RefCell<Option<(Arc<RemoteWakes>, SyncSender<Job>)>> = const { RefCell::new(None) };
+}
+
+/// The tasks that other threads have woken, each once.
+struct RemoteWakes {
+    tasks: Mutex<Vec<Arc<TaskWaker>>>,
+    eventfd: File,
+}
+
+struct TaskWaker {
+    task: Waker,
+    executor: Arc<RemoteWakes>,
+    is_queued: AtomicBool,
+}
+
+impl RemoteWakes {
+    fn lock(&self) -> MutexGuard<'_, Vec<Arc<TaskWaker>>> {
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn deliver(self: Arc<Self>, eventfd: Source<File>) {
+        loop {
+            eventfd.expect_blocking(Direction::Read);
+            // A readable eventfd has no errors.
+            let _ = eventfd
+                .when(Direction::Read, |mut it| it.read(&mut [0; 8]))
+                .await;
+            for waker in self.lock().drain(..) {
+                waker.is_queued.store(false, SeqCst);
+                waker.task.wake_by_ref();
+            }
+        }
+    }
+}
+
+impl Wake for TaskWaker {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        let is_local = CURRENT.try_with(|it| {
+            it.borrow()
+                .as_ref()
+                .is_some_and(|(it, _)| Arc::ptr_eq(it, &self.executor))
+        });
+        if is_local == Ok(true) {
+            self.task.wake_by_ref();
+        } else if !self.is_queued.swap(true, SeqCst) {
+            self.executor.lock().push(Arc::clone(self));
+            // The write fails only when the counter is full, and then the executor wakes anyway.
+            let _ = (&self.executor.eventfd).write(&1_u64.to_ne_bytes());
+        }
+    }
+}
+
+pub(super) fn run<T: Future + 'static>(
+    name: &str,
+    cpu: Option<usize>,
+    sizes: RingSizes,
+    main: impl FnOnce() -> T,
+) -> io::Result<T::Output> {
+    // The thread starts before this one is pinned, and ends with its channel.
+    let (jobs, queued) = mpsc::sync_channel::<Job>(limits::BLOCKING_JOBS_MAX);
+    thread::Builder::new()
+        .name(format!("{name}-io"))
+        .spawn(|| queued.into_iter().for_each(|job| job()))?;
+    let executor = LocalExecutorBuilder::new(cpu.map_or(Placement::Unbound, Placement::Fixed))
+        .name(name)
+        .io_memory(REGISTERED_BYTES)
+        .ring_depth(SCHEDULER_ENTRIES as usize)
+        .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
+        .make()?;
+    let remote = Arc::new(RemoteWakes {
+        tasks: Mutex::default(),
+        eventfd: sys::eventfd()?,
+    });
+    Reactor::install(sizes)?;
+    let eventfd = Source::new(remote.eventfd.try_clone()?)?;
+    CURRENT.set(Some((Arc::clone(&remote), jobs)));
+    let output = executor.run(async {
+        drop(spawn(remote.deliver(eventfd)));
+        let (mut main, reactor) = (spawn(main()), Reactor::current());
+        HAS_RUN.set(true);
+        poll_fn(|context| {
+            if let Poll::Ready(output) =
+                Pin::new(&mut main).poll(&mut Context::from_waker(Waker::noop()))
+            {
+                return Poll::Ready(output);
+            }
+            reactor.borrow_mut().turn(!HAS_RUN.take());
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await
+    });
+    CURRENT.take();
+    Reactor::uninstall();
+    output.ok_or_else(|| io::Error::other("the main task was cancelled"))
+}
+
+pub(super) fn spawn<T: Future + 'static>(future: T) -> glommio::task::JoinHandle<T::Output> {
+    let (mut future, mut waker) = (Box::pin(future), None);
+    let tracked = poll_fn(move |context| {
+        HAS_RUN.set(true);
+        let waker = waker.get_or_insert_with(|| {
+            Waker::from(Arc::new(TaskWaker {
+                task: context.waker().clone(),
+                executor: current().0,
+                is_queued: AtomicBool::new(false),
+            }))
+        });
+        future.as_mut().poll(&mut Context::from_waker(waker))
+    });
+    let task = glommio::spawn_local_into(tracked, glommio::executor().current_task_queue());
+    task.expect("the queue of the running task exists").detach()
+}
+
+/// Queues a job for the blocking thread.
+pub(super) async fn submit_blocking(mut job: Job) {
+    while let Err(TrySendError::Full(returned)) = current().1.try_send(job) {
+        job = returned;
+        let mut pause = Sleep::new(Duration::from_millis(10));
+        poll_fn(|context| pause.poll(context)).await;
+    }
+}
+
+fn current() -> (Arc<RemoteWakes>, SyncSender<Job>) {
+    CURRENT
+        .with_borrow(Clone::clone)
+        .expect("tasks run on an executor")
+}
