@@ -12,9 +12,11 @@
 //! `ShardWriter` on a single node, `Replicator` in a cluster. `Replicator` in turn uses
 //! `ShardWriter` for every change that this node makes as the owner.
 
+mod addresses;
 mod capacity;
 mod claims;
 pub mod datum;
+mod directory;
 mod event;
 mod history;
 mod interests;

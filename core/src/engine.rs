@@ -450,7 +450,7 @@ fn route_session_effect(
             connect_id,
             request_id,
         }),
-        Effect::BarrierPassed(number, version) => output.barriers.push((number, version)),
+        Effect::BarrierPassed(number, result) => output.barriers.push((number, result)),
         Effect::Resume(connect_id) => output.clients.push(ClientEffect::Resume(connect_id)),
         Effect::Close(connect_id) => output.clients.push(ClientEffect::Close(connect_id)),
         Effect::ClientsDropped(clients) => output.taken_offline.push(clients),

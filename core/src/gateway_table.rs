@@ -33,6 +33,7 @@ use crate::gateway::{Guard, Refusal, RefusalKind};
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::closing::{CloseReason, SocketEndedBy};
+use crate::model::memory;
 use crate::model::names::{ConnectId, CoreId, Interner, Name};
 use crate::protocol::nacos::Visibility;
 use crate::session::Session;
@@ -261,7 +262,15 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.connections.len()
     }
 
-    /// Their ids.
+    /// An estimate of the memory of the connections, their grants and the leases.
+    pub fn memory_bytes(&self) -> usize {
+        let grants: usize = self.connections.iter().map(|it| it.grants.len()).sum();
+        self.connections.len() * memory::GATEWAY_CONNECTION_BYTES
+            + grants * memory::GRANT_BYTES
+            + self.leases.memory_bytes()
+    }
+
+    /// The ids of the connections.
     pub fn connection_ids(&self) -> impl Iterator<Item = ConnectId> {
         self.connections.iter().map(|it| it.id)
     }

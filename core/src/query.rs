@@ -4,6 +4,7 @@
 //! The HTTP server holds no registry state. It sends a query to one core or to all, and merges the
 //! results. Results come in pages, so a large query never keeps a core from its clients for long.
 
+pub mod names;
 mod page_builder;
 pub mod topic;
 
@@ -124,6 +125,8 @@ pub enum Query {
         /// Without an address, the bytes of a new instance; a query with any selects no publishers.
         metadata_bytes: usize,
     },
+    /// A page of sorted service names. Returns [`QueryResult::Names`].
+    Names(Arc<names::NameQuery>),
 }
 
 /// A one-time operator command for the cores of this node. It is not stored.
@@ -289,6 +292,8 @@ pub enum QueryResult {
     Topics(Vec<TopicKey>),
     /// For [`Query::Listed`].
     Listed(ListedPublishers),
+    /// For [`Query::Names`]. `None` while the core updates its directory, which each query advances.
+    Names(Option<names::NamePage>),
 }
 
 /// Publishers in the list of one service. The records are shared, so the core copies no data.

@@ -53,7 +53,7 @@ pub use connection_side::{connections, pushes, queries};
 pub use core_message::ClosedBy;
 pub use event::{CenterList, Effect, Event};
 pub use identity::SessionIdentity;
-pub use options::SessionOptions;
+pub use options::{Pacing, SessionOptions};
 pub use refusal::{RefusalReason, RefusedRegistration};
 // The old paths of internal modules.
 #[doc(hidden)]

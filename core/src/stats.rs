@@ -268,6 +268,8 @@ stats! {
         Counter "datum_versions_total" { datum_versions }
         /// Push bodies encoded. Each is shared by all subscribers of its scope and zone.
         Counter "push_bodies_encoded_total" { bodies_encoded }
+        /// Instances serialized for Nacos and JSON lists. An unchanged instance is reused.
+        Counter "push_instances_encoded_total" { instances_encoded }
         /// Bytes of encoded push bodies cached for later subscribers.
         Gauge "push_bodies_held_bytes" { bodies_bytes }
         /// Services subscribed to in other data centers for subscribers with global scope.

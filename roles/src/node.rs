@@ -27,6 +27,7 @@ use rollcall_base::data::history::HistoryStore;
 use rollcall_base::data::recovery::{Journals, RecoveryError};
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::is_v1_path;
+use rollcall_base::runtime::config_feed::ConfigFeed;
 use rollcall_base::runtime::exit::Exit;
 use rollcall_base::runtime::host;
 use rollcall_base::runtime::keys;
@@ -38,7 +39,7 @@ use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
 use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::{Name, NodeCore, NodeId};
-use rollcall_core::session::{SessionIdentity, SessionOptions};
+use rollcall_core::session::{Pacing, SessionIdentity, SessionOptions};
 use rollcall_core::support::budget::MemoryBudget;
 use rollcall_core::support::tables::Seed;
 use rollcall_io::executor::{self, CoreAssignment, RunningCore, WakeHandle, Wakeup, rt};
@@ -153,6 +154,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
         admin_state,
         tls: ports.tls,
         access: plan.nacos.access,
+        config_feeds: plan.nacos.config_feeds,
     };
     drop(plan.setup); // It holds the settings of the previous run, which may be large.
     let served = executor::run_control(&control, |wakeup| {
@@ -341,6 +343,20 @@ struct CorePlan {
     history: Option<HistoryStore>,
 }
 
+fn session_options(config: &Config, memory: MemoryShares) -> SessionOptions {
+    SessionOptions {
+        grace_period: config.session.grace,
+        push_interval_min: config.session.push_floor,
+        memory: MemoryBudget::new(memory.registered),
+        body_cache_bytes_max: memory.bodies,
+        list_bytes_max: config.session.list_bytes_max as usize,
+        is_cluster_node: config.cluster.is_enabled(),
+        data_center: Name::from(config.node.data_center.as_str()),
+        visibility: config.nacos.visibility(),
+        pacing: Pacing::every(config.session.push_pacing),
+    }
+}
+
 impl CorePlan {
     fn new(
         config: &Config,
@@ -349,7 +365,7 @@ impl CorePlan {
         persisted: PersistedState,
     ) -> Self {
         let cores = u16::try_from(ports.clients.len()).expect("the core count fits in u16");
-        let visibility = config.nacos.visibility();
+        let configs = Arc::new(persisted.admin_state.configs().clone());
         let memory = MemoryShares::new(config, memory_bytes(), usize::from(cores));
         Self {
             cores,
@@ -374,7 +390,10 @@ impl CorePlan {
             trust: config.tls.trust(),
             nacos: ApiOptions {
                 zone: Name::from(config.node.zone.as_str()),
-                visibility,
+                visibility: config.nacos.visibility(),
+                config_feeds: (0..cores)
+                    .map(|_| Arc::new(ConfigFeed::new(Arc::clone(&configs))))
+                    .collect(),
                 traced_clients: config.nacos.traced.0.clone().into(),
                 context_path: config.nacos.context_path.clone(),
                 check_names: config.nacos.check_names,
@@ -384,21 +403,14 @@ impl CorePlan {
                 access: AccessPolicy::from_config(config).with_root(persisted.root),
             },
             setup: EngineSetup {
-                session_options: SessionOptions {
-                    grace_period: config.session.grace,
-                    push_interval_min: config.session.push_floor,
-                    memory: MemoryBudget::new(memory.registered),
-                    body_cache_bytes_max: memory.bodies,
-                    list_bytes_max: config.session.list_bytes_max as usize,
-                    is_cluster_node: config.cluster.is_enabled(),
-                    data_center: Name::from(config.node.data_center.as_str()),
-                    visibility,
-                },
+                session_options: session_options(config, memory),
                 journals: persisted.journals,
                 return_grace: config.data.return_grace,
                 protect: config.data.protect,
                 has_nacos: config.nacos.is_enabled(),
-                admin_state: persisted.admin_state,
+                admin_state: Arc::new(
+                    Arc::unwrap_or_clone(persisted.admin_state).with_configs(Default::default()),
+                ),
                 settings_lost: persisted.settings_lost,
                 zone: Name::from(config.node.zone.as_str()),
                 cancel_policy: CancelPolicy {
@@ -461,6 +473,7 @@ struct ControlInputs {
     admin_state: Arc<MetaState>,
     tls: NodeTls,
     access: AccessPolicy,
+    config_feeds: Vec<Arc<ConfigFeed>>,
 }
 
 /// Serves until a signal stops the node. Returns the Raft threads that were started meanwhile.
@@ -481,20 +494,16 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
         admin_state,
         tls,
         access,
+        config_feeds,
     } = served;
-    for address in bolt {
-        tracing::info!(target: "rollcall::node", role = "session", protocol = "bolt", %address, cores = facts.cores, "listening");
-    }
-    for (protocol, address) in other_listeners {
-        tracing::info!(target: "rollcall::node", role = "session", protocol, %address, "listening");
-    }
+    log_listeners(bolt, other_listeners, facts.cores);
     let admin_state = Arc::unwrap_or_clone(admin_state);
     let is_import = cluster.is_some() && store.cluster().is_none();
     let standalone = is_import.then(|| admin_state.clone());
     let tls = Rc::new(tls);
     rt::spawn(Rc::clone(&tls).watch());
     let cores = Rc::new(CoreClient::new(mesh, facts.cores));
-    let settings = AdminSettings::new(Rc::clone(&cores), store, admin_state, &config);
+    let settings = AdminSettings::new(Rc::clone(&cores), config_feeds, store, admin_state, &config);
     let control = Control::new(
         cores,
         settings,
@@ -533,6 +542,15 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
         return Err(StartError::Unavailable(EXCLUDED_BY_RECOVERY.to_owned()));
     }
     Ok(cores)
+}
+
+fn log_listeners(bolt: Vec<SocketAddr>, other_listeners: Vec<(&str, SocketAddr)>, cores: u16) {
+    for address in bolt {
+        tracing::info!(target: "rollcall::node", role = "session", protocol = "bolt", %address, cores, "listening");
+    }
+    for (protocol, address) in other_listeners {
+        tracing::info!(target: "rollcall::node", role = "session", protocol, %address, "listening");
+    }
 }
 
 fn serve_http(

@@ -33,6 +33,11 @@ fn instances_are_listed_while_they_live_and_gone_in_time() {
     holds(4, |_| true, |seed| owners::run_drills(seed, None));
 }
 
+#[test]
+fn every_guarantee_holds_with_paced_pushes() {
+    holds(60, |_| true, owners::run_paced);
+}
+
 fn assert_found(failures: impl Iterator<Item = String>, symptom: &str) {
     let found = failures
         .inspect(|it| println!("{it}"))

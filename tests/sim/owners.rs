@@ -78,6 +78,15 @@ pub(crate) fn run_with(
     run_world(ClusterWorld::new(seed, omitted, tables))
 }
 
+/// Runs a seed with paced pushes.
+pub(crate) fn run_paced(seed: u64) -> Result<(), String> {
+    let scenario = Scenario {
+        is_paced: true,
+        ..Scenario::of(seed)
+    };
+    run_world(ClusterWorld::of(scenario, seed, None, Seed(seed))).map(drop)
+}
+
 /// Runs a world that has a second fault without it. A regression seed may need that run.
 pub(crate) fn run_without_second_fault(seed: u64) -> Result<(), String> {
     let mut scenario = Scenario::of(seed);

@@ -64,6 +64,7 @@ fn run(seed: u64) -> Result<(), String> {
         1..4 if owners::is_fit_for_power_losses(Scenario::of(seed)) => {
             owners::run_power_losses(seed, None).map_err(|it| format!("power losses of {it}"))
         }
+        4..8 => owners::run_paced(seed).map_err(|it| format!("pacing of {it}")),
         _ => Ok(()),
     }
 }

@@ -30,6 +30,7 @@ use rollcall_core::meta::membership::{HealthReport, HealthSummary};
 use rollcall_core::meta::planner::NodeCondition;
 use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
 use rollcall_core::model::names::{NodeId, RegisterId};
+use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 use serde_reflection::{Samples, Tracer, TracerConfig};
@@ -211,6 +212,13 @@ fn added_in(protocol: u8) -> Json {
             added["ToData"] = links()["ToData"].take();
             added["ToSession"] = links()["ToSession"].take();
             json!({ "links": added })
+        }
+        7 => {
+            let names = Layouts::new()
+                .with::<ServiceContent>()
+                .with::<NameQuery>()
+                .with::<NamePage>();
+            json!({ "links": names.listed() })
         }
         _ => panic!("list the types of protocol {protocol} here"),
     }

@@ -7,7 +7,7 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::memory;
 use crate::model::names::{DataInfoId, Name, RegisterId};
-use crate::model::publisher::Publisher;
+use crate::model::publisher::{Publisher, Publishers};
 use crate::protocol::instance_text::InstanceAddress;
 use crate::query::{
     BusyRow, CoreCounts, DatumRow, ListedPublishers, PageBuilder, PageCursor, Query, QueryResult,
@@ -20,6 +20,19 @@ use super::datum::Datum;
 use super::store::DatumStore;
 
 impl Data {
+    /// Prepares the index that a query is about to use.
+    pub fn index_for(&mut self, query: &Query) {
+        match query {
+            Query::Names(_) => self.state.datums.update_directory(),
+            Query::Listed {
+                data_info_id,
+                address: Some(_),
+                ..
+            } => self.state.datums.index_addresses(data_info_id),
+            _ => {}
+        }
+    }
+
     /// Answers a query about datums. Returns `None` for a query that belongs to the session role.
     pub fn answer(&self, query: &Query) -> Option<QueryResult> {
         let datums = &self.state.datums;
@@ -42,6 +55,11 @@ impl Data {
                 address,
                 metadata_bytes,
             } => QueryResult::Listed(self.listed(data_info_id, address.as_ref(), *metadata_bytes)),
+            Query::Names(query) => QueryResult::Names(
+                datums
+                    .lookups()
+                    .and_then(|it| it.directory.as_ref()?.page(query)),
+            ),
             _ => return None,
         })
     }
@@ -65,8 +83,18 @@ impl Data {
             listed.has_room = datum.has_room(service, metadata_bytes, available);
             return listed;
         }
+        let indexed = self
+            .state
+            .datums
+            .lookups()
+            .and_then(|it| it.addresses.find(service, address?));
+        let candidates: Option<Publishers> = indexed.map(|ids| {
+            ids.iter()
+                .filter_map(|id| datum.publishers().find(id).cloned())
+                .collect()
+        });
         let mut values = 0;
-        for publisher in datum.publishers().iter() {
+        for publisher in candidates.as_ref().unwrap_or(datum.publishers()).iter() {
             let count = address.map(|address| address.count_in(publisher));
             if count != Some(0) {
                 values += count.unwrap_or(0);

@@ -8,10 +8,12 @@ use slab::Slab;
 use crate::cluster::exchange::Removal;
 use crate::cluster::slots::{Slot, SlotCount};
 use crate::model::names::{DataInfoId, RegisterId};
-use crate::model::publisher::Holder;
+use crate::model::publisher::{Holder, Publisher};
 use crate::support::tables::{Seed, SeededMap};
 
+use super::addresses::AddressIndexes;
 use super::datum::Datum;
+use super::directory::Directory;
 
 /// All datums of a shard.
 #[derive(Debug)]
@@ -20,6 +22,15 @@ pub(super) struct DatumStore {
     datums: Slab<(DataInfoId, Datum)>,
     /// The index by slot. Only a cluster needs it, to move and replicate slots.
     by_slot: Option<Box<DatumSlotIndex>>,
+    /// `None` until a query needs them.
+    lookups: Option<Box<Lookups>>,
+}
+
+/// The indexes that only queries use.
+#[derive(Debug, Default)]
+pub(super) struct Lookups {
+    pub(super) directory: Option<Directory>,
+    pub(super) addresses: AddressIndexes,
 }
 
 /// The datums of each slot.
@@ -36,6 +47,7 @@ impl DatumStore {
             indexes: seed.map(),
             datums: Slab::new(),
             by_slot: None,
+            lookups: None,
         }
     }
 
@@ -48,6 +60,52 @@ impl DatumStore {
         };
         self.datums.iter().for_each(|(_, (id, _))| by_slot.add(id));
         self.by_slot = Some(Box::new(by_slot));
+        self.drop_lookups();
+    }
+
+    pub(super) fn lookups(&self) -> Option<&Lookups> {
+        self.lookups.as_deref()
+    }
+
+    /// Must follow a change that [`Self::on_change`] does not get.
+    pub(super) fn drop_lookups(&mut self) {
+        self.lookups = None;
+    }
+
+    /// Takes one step toward a directory that is up to date.
+    pub(super) fn update_directory(&mut self) {
+        let slots = self.by_slot.as_ref().map(|it| it.count);
+        let directory = &mut self.lookups.get_or_insert_default().directory;
+        directory
+            .get_or_insert_with(|| Directory::new(slots, self.datums.capacity()))
+            .update(&self.datums);
+    }
+
+    pub(super) fn index_addresses(&mut self, id: &DataInfoId) {
+        if let Some(&index) = self.indexes.get(id) {
+            self.lookups
+                .get_or_insert_default()
+                .addresses
+                .add(id, self.datums[index].1.publishers());
+        }
+    }
+
+    /// Records that one listed publisher has replaced another. Either may be absent.
+    #[inline]
+    pub(super) fn on_change(
+        &mut self,
+        id: &DataInfoId,
+        old: Option<&Publisher>,
+        new: Option<&Publisher>,
+    ) {
+        if let Some(lookups) = &mut self.lookups {
+            lookups.addresses.on_change(id, old, new);
+            if let Some(directory) = &mut lookups.directory
+                && let Some(&index) = self.indexes.get(id)
+            {
+                directory.mark(index);
+            }
+        }
     }
 
     /// The size of the ids of all datums. Zero without the index by slot.
@@ -150,6 +208,10 @@ impl DatumStore {
         let index = self.indexes.remove(id)?;
         if let Some(by_slot) = &mut self.by_slot {
             by_slot.remove(id);
+        }
+        if let Some(lookups) = &mut self.lookups {
+            lookups.addresses.remove(id);
+            lookups.directory.iter_mut().for_each(|it| it.set(id, None));
         }
         let (_, datum) = self.datums.remove(index);
         Some(datum)

@@ -290,6 +290,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             ListChange::Put { old, new } => {
                 self.restart().count_if_awaited(id, &new);
                 self.state.stored.replace(old.as_deref(), Some(&new));
+                self.state.datums.on_change(id, old.as_deref(), Some(&new));
                 if old.is_none() {
                     self.state.cancel_expiry(id);
                 }
@@ -306,6 +307,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             }
             ListChange::Removed { old } => {
                 self.state.stored.replace(Some(&old), None);
+                self.state.datums.on_change(id, Some(&old), None);
                 let version = self.mark_changed(now, id);
                 self.topology.mark_dirty(id, Some(&old.register_id));
                 self.state.journal.remove(id, &old, version);

@@ -10,7 +10,7 @@ use crate::data::journal::{self, DiskOperation};
 use crate::data::{DataReport, OwnerReport};
 use crate::meta::overrides::Ending;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeId};
-use crate::model::version::DatumVersion;
+use crate::session::core_message::BarrierResult;
 use crate::session::core_message::CoreMessage;
 use crate::session::response::{ClientResponse, ReplyTo};
 
@@ -20,7 +20,7 @@ pub struct Output {
     /// Effects on client connections of this core.
     pub clients: Vec<ClientEffect>,
     /// The results of the gateway's barriers, by their numbers.
-    pub barriers: Vec<(u32, DatumVersion)>,
+    pub barriers: Vec<(u32, BarrierResult)>,
     /// Messages to other cores of this node.
     pub cores: Vec<(CoreId, CoreMessage)>,
     /// Changes to the subscriptions in other data centers.

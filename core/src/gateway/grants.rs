@@ -214,6 +214,11 @@ impl GrantTable {
         self.lost.values().any(|grant| guard.still_allows(grant))
     }
 
+    /// The number of registrations.
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     /// Whether the connection has no registration.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()

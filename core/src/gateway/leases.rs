@@ -76,6 +76,10 @@ struct Ending {
 }
 
 impl Leases {
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.table.memory_bytes()
+    }
+
     /// Creates a machine without leases.
     pub fn new(now: Now, homes: Homes) -> Self {
         Self {

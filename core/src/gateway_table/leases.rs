@@ -43,6 +43,10 @@ struct LeaseCall<C> {
 }
 
 impl<C> LeaseState<C> {
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.machine.memory_bytes()
+    }
+
     /// The driver sets the homes before the core serves a client.
     pub(super) fn new(now: Now) -> Self {
         Self {

@@ -16,7 +16,7 @@ use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::version::DatumVersion;
 use crate::protocol::nacos::InstanceFilter;
 use crate::session::Event;
-use crate::session::core_message::{Barrier, BarrierKind};
+use crate::session::core_message::{Barrier, BarrierKind, ListRead, Projection};
 use crate::support::tables::{Seed, SeededMap};
 
 use super::connection::SubscriptionId;
@@ -33,7 +33,7 @@ pub(super) enum ListCallKind {
     /// All. After a reconnect, the client discards the response and relies on the push.
     Subscribe,
     /// All. The call is answered when the subscription is accepted, and only delays the first push.
-    Watch,
+    Watch { is_long_poll: bool },
 }
 
 /// The calls in progress, by the number of their request. The clients' concurrent calls bound them.
@@ -119,7 +119,28 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Subscribes to the lists of the `/v1` API. All of them are pushed, the first one too.
     pub fn watch(&mut self, id: ConnectId, grant: &Grant, name: RegisterId, call: H::Call) {
-        self.begin_list_call(id, grant, name, ListFormat::Json, ListCallKind::Watch, call);
+        self.begin_list_call(
+            id,
+            grant,
+            name,
+            ListFormat::Json,
+            ListCallKind::Watch {
+                is_long_poll: false,
+            },
+            call,
+        );
+    }
+
+    /// Like [`Self::watch`], for a client that has a list and waits for a change. Its first list is paced too.
+    pub fn long_poll(&mut self, id: ConnectId, grant: &Grant, name: RegisterId, call: H::Call) {
+        self.begin_list_call(
+            id,
+            grant,
+            name,
+            ListFormat::Json,
+            ListCallKind::Watch { is_long_poll: true },
+            call,
+        );
     }
 
     fn subscription_name(&self, id: ConnectId, clusters: &str) -> RegisterId {
@@ -143,7 +164,8 @@ impl<H: GatewayHost> GatewayTable<H> {
             return self.respond(call, Err(Refusal::new(RefusalKind::Busy, message)));
         }
         let number = self.next_number();
-        self.send_barrier(id, number, grant.service().clone());
+        self.connections
+            .send(id, barrier(number, grant, &format, kind));
         if let Err(reason) = self.add_subscription(id, number, grant, &name, format.clone()) {
             return self.respond(call, Err(reason.into()));
         }
@@ -166,18 +188,6 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.lists.calls.insert(number, call);
     }
 
-    fn send_barrier(&mut self, id: ConnectId, number: u32, service: DataInfoId) {
-        let kind = BarrierKind::Read;
-        self.connections.send(
-            id,
-            Event::Barrier(Barrier {
-                number,
-                service,
-                kind,
-            }),
-        );
-    }
-
     /// Handles the session's answer to request `number`, if that belongs to a call.
     pub(super) fn on_subscribed(&mut self, number: u32, outcome: Outcome) {
         let Some(call) = self.lists.calls.get_mut(&number) else {
@@ -186,7 +196,10 @@ impl<H: GatewayHost> GatewayTable<H> {
         if let Err(reason) = outcome {
             return self.fail_list_call(number, reason.into());
         }
-        if let Some(call) = call.call.take_if(|_| call.kind == ListCallKind::Watch) {
+        if let Some(call) = call
+            .call
+            .take_if(|_| matches!(call.kind, ListCallKind::Watch { .. }))
+        {
             self.respond(call, Ok(Reply::Done));
         }
         self.lists.check_later(self.now.monotonic, number);
@@ -208,7 +221,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         true
     }
 
-    fn ask_again(&mut self, number: u32) {
+    pub(super) fn ask_again(&mut self, number: u32) {
         if let Some(call) = self.lists.calls.get_mut(&number)
             && call.skipped.take().is_some()
         {
@@ -238,7 +251,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                 continue;
             }
             is_stored |= call.kind == ListCallKind::Subscribe;
-            is_pushed |= is_stored || call.kind == ListCallKind::Watch;
+            is_pushed |= is_stored || matches!(call.kind, ListCallKind::Watch { .. });
             let result = (!list.is_empty()).then(|| Reply::List(list.clone()));
             if let Some(ListCall {
                 call: Some(call), ..
@@ -293,8 +306,8 @@ impl<H: GatewayHost> GatewayTable<H> {
                 call.floor = Some(DatumVersion::new(0));
             } else {
                 // The request for the version may be lost, or a new owner may have a lower one.
-                let (id, service) = (call.connection, call.grant.service().clone());
-                self.send_barrier(id, number, service);
+                let barrier = barrier(number, &call.grant, &call.format, call.kind);
+                self.connections.send(call.connection, barrier);
             }
             // A client that is behind with its pushes gets only first lists.
             self.ask_again(number);
@@ -340,6 +353,22 @@ impl<H: GatewayHost> GatewayTable<H> {
             .range((subscription.clone(), 0)..=(subscription.clone(), u32::MAX));
         calls.map(|&(_, number)| number).collect()
     }
+}
+
+fn barrier(number: u32, grant: &Grant, format: &ListFormat, kind: ListCallKind) -> Event {
+    let projection = match format {
+        ListFormat::Json => Projection::Json,
+        ListFormat::Instances(filter) => Projection::Instances(filter.clone()),
+    };
+    let is_long_poll = kind == ListCallKind::Watch { is_long_poll: true };
+    Event::Barrier(Barrier {
+        number,
+        service: grant.service().clone(),
+        kind: BarrierKind::Read(ListRead {
+            projection,
+            is_long_poll,
+        }),
+    })
 }
 
 fn too_large() -> Refusal {

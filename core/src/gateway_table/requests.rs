@@ -5,8 +5,7 @@ use crate::gateway::leases::LeaseEffect;
 use crate::gateway::{Grant, HeldRegistration, ListFormat, Refusal, RefusalKind, check_name};
 use crate::history::{Cause, CauseHint};
 use crate::model::names::{ConnectId, DataInfoId, Name, RegisterId};
-use crate::model::version::DatumVersion;
-use crate::session::core_message::{Barrier, BarrierKind};
+use crate::session::core_message::{Barrier, BarrierKind, BarrierResult};
 use crate::session::request::{ClientRequest, RegistrationInfo};
 use crate::session::response::{ClientResponse, ReplyTo};
 use crate::session::{Event, RefusalReason};
@@ -46,7 +45,10 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 
     /// Handles the result of a barrier. The driver passes those of a turn before its other effects.
-    pub fn on_barrier(&mut self, number: u32, version: DatumVersion) {
+    pub fn on_barrier(&mut self, number: u32, result: BarrierResult) {
+        let BarrierResult::Floor(version) = result else {
+            return self.ask_again(number);
+        };
         if !self.set_floor(number, version)
             && let Some(Pending::Call(call, reply)) = self.pending.remove(&number)
         {

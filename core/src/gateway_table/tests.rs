@@ -1,5 +1,7 @@
 //! Tests of a table with the engine of a single node.
 
+mod pacing;
+
 use std::time::Duration;
 
 use super::*;
@@ -72,6 +74,13 @@ fn instance(host: &str) -> Instance {
 }
 
 fn hosts(list: &bytes::Bytes) -> String {
+    if let Some(list) = crate::protocol::json::JsonList::decode(list) {
+        return list
+            .providers
+            .iter()
+            .filter_map(|it| it.value.split(':').next())
+            .collect();
+    }
     let list: serde_json::Value = serde_json::from_slice(&service_info::standalone(list)).unwrap();
     list["hosts"]
         .as_array()
@@ -139,8 +148,8 @@ impl Node {
             self.engine.settle();
             self.engine.handle_due();
             let output = std::mem::take(&mut self.engine.output);
-            for (number, version) in output.barriers.into_iter().filter(|_| !self.loses_barriers) {
-                self.table.on_barrier(number, version);
+            for (number, result) in output.barriers.into_iter().filter(|_| !self.loses_barriers) {
+                self.table.on_barrier(number, result);
             }
             for effect in output.clients {
                 self.table.on_effect(effect, self.engine.session());

@@ -24,3 +24,7 @@ pub const CATALOG_PAGE_BYTES: usize = 512 << 10;
 pub const CATALOG_PAGE_TIME: Duration = Duration::from_millis(500);
 /// Up to this many services are looked up one by one instead of scanning all.
 pub const CATALOG_LOOKUPS_MAX: usize = 100;
+/// The instances of a service with at least this many publishers are found by an index of their addresses.
+pub const ADDRESS_INDEX_PUBLISHERS_MIN: usize = 64;
+/// Maximum number of services per core that have such an index.
+pub const ADDRESS_INDEXES_MAX: usize = 64;

@@ -47,3 +47,5 @@ const _: () = {
     // JSON takes up to six bytes for each byte of content.
     assert!(7 * CONFIG_CONTENT_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);
 };
+/// A core without listeners is woken after config writes of this size, so that it releases the entries that they replace.
+pub const CONFIG_UNSEEN_BYTES_MAX: u64 = 4 << 20;

@@ -121,6 +121,18 @@ pub const LIST_COMPRESS_BYTES_MAX: usize = 8 << 20;
 /// that a core and its peers need to deliver them. A list that has not changed recently is pushed
 /// at once, whatever its size.
 pub const LIST_BYTES_PER_MS: usize = 128 << 10;
+/// Default minimum time between two pushes of a long list. With the time to encode and send it, a change
+/// arrives within the 500 ms for which Nacos merges changes.
+pub const PUSH_PACING: Duration = Duration::from_millis(400);
+/// Lists smaller than this are pushed after every change.
+pub const PACED_LIST_BYTES_MIN: usize = 16 << 10;
+/// A core asks for the latest version of a long list if its copy is this old when a Bolt subscriber needs a first list.
+pub const PACED_BODY_AGE_MAX: Duration = Duration::from_millis(2);
+/// Maximum number of reads that wait for a version of one long list. Others ask again after
+/// `LIST_CALL_CHECK_INTERVAL`.
+pub const PACED_LIST_READS_MAX: usize = 16 << 10;
+/// The published bytes of one list that are parsed or serialized in one turn, which takes about a millisecond.
+pub const LIST_SLICE_BYTES: usize = 256 << 10;
 /// Maximum total size of the encoded push bodies that a home core caches for later subscribers, if
 /// memory allows. The oldest is evicted first, and the newest always stays.
 pub const BODY_CACHE_BYTES_MAX: usize = 64 << 20;

@@ -22,6 +22,11 @@ pub(crate) const TOPIC_BYTES: usize = 200;
 /// The additional memory for a subscribed service on its home core.
 pub(crate) const WATCHED_BYTES: usize = 2_000;
 
+/// The grant of a Nacos instance or subscription, with its entry in a tree whose nodes are half full.
+pub(crate) const GRANT_BYTES: usize = 360;
+/// A gateway connection, with its event queue and the first node of its grants.
+pub(crate) const GATEWAY_CONNECTION_BYTES: usize = 2_600;
+
 /// Running totals of the publishers in lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PublisherTotals {

@@ -9,5 +9,5 @@ mod edits;
 
 pub use address::InstanceAddress;
 pub(crate) use availability::is_lease;
-pub(crate) use availability::{available, has_unavailable};
+pub(crate) use availability::{Health, available, has_unavailable};
 pub use edits::Edits;

@@ -54,22 +54,62 @@ pub fn encode<'a>(
     version: DatumVersion,
     publishers: impl Iterator<Item = &'a Publisher>,
 ) -> Vec<u8> {
-    let providers = publishers.flat_map(|publisher| {
-        let texts = publisher.boxes.texts().flatten();
-        texts.map(|text| JsonProvider {
+    let parts = Vec::from_iter(publishers.map(encode_providers));
+    assemble(service, version, parts.iter().map(|it| &**it))
+}
+
+/// Encodes the values of one publisher, each followed by a comma.
+pub(crate) fn encode_providers(publisher: &Publisher) -> Box<[u8]> {
+    let mut json = Vec::new();
+    for text in publisher.boxes.texts().flatten() {
+        let provider = JsonProvider {
             value: text.to_string_lossy(),
             zone: Cow::Borrowed(&publisher.zone),
             app: Cow::Borrowed(&publisher.app),
-        })
-    });
+        };
+        append_element(&mut json, &provider);
+    }
+    json.into()
+}
+
+/// Appends an element of an array, and a comma.
+pub(crate) fn append_element(json: &mut Vec<u8>, element: &impl Serialize) {
+    serde_json::to_writer(&mut *json, element)
+        .expect("strings and numbers always serialize to JSON");
+    json.push(b',');
+}
+
+/// Encodes an object whose last field is an empty array, with these elements in that array, and then `suffix`.
+pub(crate) fn with_elements<'a>(
+    object: &impl Serialize,
+    elements: impl Iterator<Item = &'a [u8]> + Clone,
+    suffix: &[u8],
+) -> Vec<u8> {
+    const END: &[u8] = b"]}";
+    let mut json =
+        serde_json::to_vec(object).expect("strings and numbers always serialize to JSON");
+    json.reserve_exact(elements.clone().map(<[u8]>::len).sum::<usize>() + suffix.len());
+    json.truncate(json.len() - END.len());
+    elements.for_each(|it| json.extend_from_slice(it));
+    json.pop_if(|last| *last == b',');
+    json.extend(END.iter().chain(suffix));
+    json
+}
+
+/// Builds a list from the results of [`encode_providers`].
+pub(crate) fn assemble<'a>(
+    service: &DataInfoId,
+    version: DatumVersion,
+    providers: impl Iterator<Item = &'a [u8]> + Clone,
+) -> Vec<u8> {
     let list = JsonList {
         service: service.data_id().into(),
         instance_id: service.instance_id().into(),
         group: service.group().into(),
         version: version.number().to_string(),
-        providers: providers.collect(),
+        providers: Vec::new(),
     };
-    serde_json::to_vec(&list).expect("strings always serialize to JSON")
+    with_elements(&list, providers, b"")
 }
 
 /// The registration id for a provider name. Every node derives the same one.

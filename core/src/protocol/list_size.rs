@@ -59,25 +59,6 @@ impl ListScale {
         }
     }
 
-    /// Whether a list of these publishers stays within the limit in this encoding.
-    pub(crate) fn fits<'a>(
-        self,
-        encoding: Encoding,
-        publishers: impl Iterator<Item = &'a Publisher> + Clone,
-        bytes_max: usize,
-    ) -> bool {
-        let room = self.room(bytes_max);
-        publishers
-            .clone()
-            .map(|it| self.estimate(it))
-            .sum::<usize>()
-            <= room
-            || publishers
-                .map(|it| self.encoded(encoding, it))
-                .sum::<usize>()
-                <= room
-    }
-
     /// What remains of the limit for the publishers.
     pub(crate) fn room(self, bytes_max: usize) -> usize {
         bytes_max.saturating_sub(HEAD_BYTES + self.repeated_name_bytes())
@@ -99,7 +80,7 @@ impl ListScale {
 
     /// An upper bound of [`Self::size`] that reads no text.
     #[inline]
-    fn estimate(self, publisher: &Publisher) -> usize {
+    pub(crate) fn estimate(self, publisher: &Publisher) -> usize {
         let names = GROWTH_MAX * (publisher.zone.len() + publisher.app.len());
         let entry = NACOS_ENTRY_BYTES + names + self.repeated_name_bytes();
         GROWTH_MAX * publisher.pushed_bytes() + publisher.boxes.count() * entry
@@ -109,7 +90,8 @@ impl ListScale {
         2 * usize::from(self.name_bytes)
     }
 
-    fn encoded(self, encoding: Encoding, publisher: &Publisher) -> usize {
+    /// An upper bound of what a publisher adds to a list in this encoding.
+    pub(crate) fn encoded(self, encoding: Encoding, publisher: &Publisher) -> usize {
         let texts = publisher.boxes.texts().flatten();
         let texts = texts.map(|text| text.to_string_lossy());
         let zone = json_bytes(&publisher.zone);

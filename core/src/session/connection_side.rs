@@ -325,13 +325,15 @@ impl ConnectionSide {
                 data_info_id,
                 projection,
                 version,
+                released,
                 body,
             } => {
                 let key = TopicKey {
                     data_info_id,
                     projection,
                 };
-                self.pushes.on_body(now.monotonic, &key, version, body);
+                self.pushes
+                    .on_paced_body(now.monotonic, &key, version, released, body);
             }
             ToSocket::PublishersDropped {
                 connect_id,
@@ -341,8 +343,8 @@ impl ConnectionSide {
                 connect_id,
                 publishers,
             } => self.on_publishers_revoked(connect_id, publishers, out),
-            ToSocket::BarrierPassed { number, version } => {
-                out.push(Effect::BarrierPassed(number, version))
+            ToSocket::BarrierPassed { number, result } => {
+                out.push(Effect::BarrierPassed(number, result))
             }
             ToSocket::Credit(credit) => self.credits.refund(home, credit),
         }

@@ -87,12 +87,30 @@ pub struct Barrier {
 }
 
 /// What a barrier is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BarrierKind {
     /// Its result is the lowest version that a read may return. There is none if the owner does not answer.
-    Read,
+    Read(ListRead),
     /// The owner has a change from another node, which this node is about to acknowledge.
     Write,
+}
+
+/// What a read asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListRead {
+    /// The form of the list.
+    pub projection: Projection,
+    /// The client waits for a change, so it is paced like a subscriber.
+    pub is_long_poll: bool,
+}
+
+/// The home core's response to a barrier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BarrierResult {
+    /// The lowest version that a read may return.
+    Floor(DatumVersion),
+    /// That version of a long list has arrived. No push announces it, so the read must ask for it.
+    ListReady,
 }
 
 /// A message to the home core. A request holds credit of this pair of cores until it is answered.
@@ -257,6 +275,8 @@ pub enum ToSocket {
         projection: Projection,
         /// The version of the body.
         version: DatumVersion,
+        /// Subscribers that have this version need no push yet. `None` if the list is not paced.
+        released: Option<DatumVersion>,
         /// The encoded list, shared by all pushes.
         body: Bytes,
     },
@@ -278,8 +298,8 @@ pub enum ToSocket {
     BarrierPassed {
         /// Identifies the barrier.
         number: u32,
-        /// The lowest version that a read may return.
-        version: DatumVersion,
+        /// The result.
+        result: BarrierResult,
     },
     /// Returns the credit of watch requests, and of requests whose response is delayed.
     Credit(u32),

@@ -17,7 +17,7 @@ use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, NodeCore, NodeId}
 use crate::model::version::DatumVersion;
 use crate::query::AdminCommand;
 
-use super::core_message::{Barrier, ClosedBy, CoreMessage, RequestOrigin};
+use super::core_message::{Barrier, BarrierResult, ClosedBy, CoreMessage, RequestOrigin};
 use super::request::ClientRequest;
 use super::response::{ClientResponse, ReplyTo};
 
@@ -192,7 +192,7 @@ pub enum Effect {
     /// Remove an override from the operator settings. It is repeated until they change.
     EndOverride(Box<Ending>),
     /// Give the gateway the result of the barrier with this number.
-    BarrierPassed(u32, DatumVersion),
+    BarrierPassed(u32, BarrierResult),
     /// Send a message to this core's shard, which owns the service.
     ToData {
         /// The message.

@@ -15,6 +15,8 @@ pub struct SessionOptions {
     pub grace_period: Duration,
     /// The minimum time between two change pushes of one service.
     pub push_interval_min: Duration,
+    /// How often long lists are pushed.
+    pub pacing: Pacing,
     /// The memory budget for registrations, shared by all cores of the node.
     pub memory: Arc<MemoryBudget>,
     /// The size of each core's cache of encoded lists, which serves late subscribers.
@@ -34,6 +36,7 @@ impl Default for SessionOptions {
         Self {
             grace_period: limits::GRACE,
             push_interval_min: Duration::ZERO,
+            pacing: Pacing::every(limits::PUSH_PACING),
             memory: MemoryBudget::new(usize::MAX),
             body_cache_bytes_max: limits::BODY_CACHE_BYTES_MAX,
             list_bytes_max: limits::LIST_BYTES_DEFAULT,
@@ -41,5 +44,28 @@ impl Default for SessionOptions {
             data_center: Name::from(DEFAULT_DATA_CENTER),
             visibility: Visibility::default(),
         }
+    }
+}
+
+/// Limits the rate at which subscribers get a long list.
+#[derive(Clone, Copy, Debug)]
+pub struct Pacing {
+    /// The minimum time between two pushes. Zero turns pacing off.
+    pub interval: Duration,
+    /// The size from which a list is long.
+    pub bytes_min: usize,
+}
+
+impl Pacing {
+    /// Pacing with this interval.
+    pub fn every(interval: Duration) -> Self {
+        Self {
+            interval,
+            bytes_min: limits::PACED_LIST_BYTES_MIN,
+        }
+    }
+
+    pub(super) fn applies_to(self, list_bytes: usize) -> bool {
+        list_bytes >= self.bytes_min && !self.interval.is_zero()
     }
 }

@@ -508,20 +508,8 @@ impl ServiceHandler<'_> {
                     None => self.send_to_owner(message),
                     Some(center) => self.send_to_center(center, message),
                 },
-                interests::InterestAction::Body {
-                    core,
-                    data_info_id,
-                    projection,
-                    version,
-                    body,
-                } => {
-                    let message = ToSocket::Body {
-                        data_info_id,
-                        projection,
-                        version,
-                        body,
-                    };
-                    self.send_to_socket(core, message);
+                interests::InterestAction::ToSocket(core, message) => {
+                    self.send_to_socket(core, message)
                 }
             }
         }

@@ -1,12 +1,13 @@
 //! Answers Nacos tools and Prometheus about the whole cluster.
 //!
-//! The work grows with the registry, so it runs on the control executor, in short slices. A data core
+//! The work can grow with the registry, so it runs on the control executor, in short slices. A data core
 //! only answers pages of queries, and sends the finished response. A response is complete or an
 //! error: Prometheus, for one, drops every target that a successful response lacks.
 
 mod changes;
 mod clients;
 mod context;
+mod directory;
 mod members;
 mod namespaces;
 mod older;
@@ -17,12 +18,14 @@ mod services;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use rollcall_base::runtime::messages::GroupNames;
 use rollcall_base::runtime::messages::catalog::{
     CatalogBody, CatalogQuery, CatalogRequest, ToolError,
 };
 use rollcall_core::meta::nacos_switches;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::tools::switches;
+use rollcall_core::query::names::NameQuery;
 use rollcall_meta::database::encode;
 
 use super::node::AdminNode;
@@ -77,18 +80,39 @@ pub async fn answer(
     Ok(context.finish(pieces))
 }
 
-/// The sorted names of the services in the tenant and group of `of` that have publishers or were
-/// created, and whether each has publishers.
-pub async fn group_names(node: Rc<dyn AdminNode>, of: DataInfoId) -> Option<Vec<(String, bool)>> {
-    let published = service_names(Rc::clone(&node), of.clone()).await?;
+/// At least the first `needed` services in the tenant and group of `of` that have publishers or were
+/// created.
+pub async fn group_names(
+    node: Rc<dyn AdminNode>,
+    of: DataInfoId,
+    needed: usize,
+) -> Option<GroupNames> {
     members::catch_up(&*node).await;
+    let query = NameQuery {
+        names_max: needed,
+        ..NameQuery::new(of.instance_id(), Some(of.group()))
+    };
+    if let Some(found) = directory::first_names(&*node, query, scan::created(&*node)).await {
+        let names = found
+            .names
+            .into_iter()
+            .map(|(name, is_published)| (name.0.data_id().to_owned(), is_published));
+        return Some(GroupNames {
+            count: found.count,
+            names: names.collect(),
+        });
+    }
+    let published = service_names(Rc::clone(&node), of.clone()).await?;
     let is_in_group =
         |id: &DataInfoId| (id.instance_id(), id.group()) == (of.instance_id(), of.group());
     let created = scan::created(&*node).into_iter().filter(is_in_group);
     let created = created.map(|id| (id.data_id().to_owned(), false));
     let mut names: BTreeMap<_, _> = created.collect();
     names.append(&mut published.into_iter().map(|name| (name, true)).collect());
-    Some(names.into_iter().collect())
+    Some(GroupNames {
+        count: names.len(),
+        names: names.into_iter().collect(),
+    })
 }
 
 /// Answers another node's query, unless a core does not respond.
@@ -99,6 +123,7 @@ pub(crate) async fn answer_peer(node: &dyn AdminNode, query: CatalogPeerQuery) -
         CatalogPeerQuery::Subscribers(service) => {
             encode(&clients::local_subscribers(node, &service).await.ok()?)
         }
+        CatalogPeerQuery::Names(query) => encode(&directory::read_local(node, query).await?),
         CatalogPeerQuery::Clients => encode(&clients::local_clients(node).await.ok()?),
     })
 }

@@ -256,6 +256,7 @@ impl FakeNode {
         let core = &cores[core.index()];
         match query {
             Query::Counts => QueryResult::Counts(core.counts()),
+            Query::Names(_) => unreachable!("the admin ports list no names by page"),
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),
             Query::Publishers {
                 selection: services,

@@ -181,6 +181,7 @@ pub(super) fn unexpected_answer(core: CoreId, answer: &QueryResult) -> QueryErro
         QueryResult::Busiest(_) => "the busiest services",
         QueryResult::Topics(_) => "parts",
         QueryResult::Listed(_) => "a list",
+        QueryResult::Names(_) => "names",
     };
     QueryError {
         core: Some(core),

@@ -50,6 +50,7 @@ impl AdminPeerQuery {
     /// The lowest link protocol that has this query.
     pub fn protocol(&self) -> u8 {
         match self {
+            Self::Catalog(CatalogPeerQuery::Names(_)) => 7,
             Self::Overrides(_) => 3,
             Self::Operator(_) | Self::Balance(_) | Self::Catalog(_) => 4,
             Self::Console(Survey::Scan(_) | Survey::Health(_)) | Self::History(_) => 5,

@@ -3,6 +3,7 @@
 pub mod admin_client;
 pub mod change_trace;
 pub mod client_move;
+pub mod config_feed;
 pub mod exit;
 pub mod host;
 pub mod keys;

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::runtime::config_feed::ConfigFeed;
 use rollcall_core::gateway::probes::ProbeNetworks;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
@@ -29,6 +30,8 @@ pub use super::http_port::HttpSources;
 /// The configuration of the gateway and its front ends.
 #[derive(Clone, Debug)]
 pub struct ApiOptions {
+    /// The source of configuration entries of each core.
+    pub config_feeds: Vec<Arc<ConfigFeed>>,
     /// The zone of publishers whose protocol has no zones.
     pub zone: Name,
     /// Which publishers are visible across protocols.
@@ -85,6 +88,7 @@ impl ClientApis {
         admission: Arc<Admission>,
     ) -> Rc<Self> {
         let gateway_options = GatewayOptions {
+            config_feed: Arc::clone(&options.config_feeds[core.index()]),
             zone: options.zone,
             visibility: options.visibility,
             access: options.access,

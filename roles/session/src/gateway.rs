@@ -28,6 +28,7 @@ use std::sync::Arc;
 
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::runtime::change_trace::ChangeTracer;
+use rollcall_base::runtime::config_feed::ConfigFeed;
 use rollcall_base::runtime::messages::PollMessage;
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::Guard;
@@ -64,6 +65,7 @@ pub(crate) type Table = GatewayTable<Outlets>;
 
 /// What a gateway is created with.
 pub(crate) struct GatewayOptions {
+    pub(crate) config_feed: Arc<ConfigFeed>,
     /// The zone of publishers whose protocol has no zones.
     pub(crate) zone: Name,
     /// Which publishers are visible across protocols.
@@ -113,6 +115,7 @@ impl Gateway {
         options: GatewayOptions,
     ) -> Self {
         let GatewayOptions {
+            config_feed,
             zone,
             visibility,
             access,
@@ -145,7 +148,7 @@ impl Gateway {
             is_performing: Cell::default(),
             waiters: RefCell::default(),
             poll_messages: RefCell::default(),
-            configs: ServedConfigs::default(),
+            configs: ServedConfigs::new(config_feed),
             service_scans: ServiceScans::default(),
             refused_count: Cell::default(),
             stored_log: LogLimiter::new(limits::PROBE_LOG_LINES_MAX, limits::REFUSAL_LOG_INTERVAL),
@@ -231,8 +234,8 @@ impl Gateway {
     /// Takes the results of barriers from the engine's output.
     pub fn take_barriers(&self, engine: &mut Engine<ChangeTracer>) {
         self.update_at(engine.now(), |table| {
-            for (number, version) in engine.output.barriers.drain(..) {
-                table.on_barrier(number, version);
+            for (number, result) in engine.output.barriers.drain(..) {
+                table.on_barrier(number, result);
             }
         });
     }
@@ -269,6 +272,11 @@ impl Gateway {
     /// The number of open connections.
     pub fn connections(&self) -> usize {
         self.table().connection_count()
+    }
+
+    /// An estimate of the memory of their state.
+    pub fn memory_bytes(&self) -> usize {
+        self.table().memory_bytes()
     }
 
     /// The ids of the connections on this core.

@@ -113,7 +113,7 @@ impl HttpApi {
                     group: query.name("group")?.to_owned(),
                     name: String::new(),
                 };
-                let names = gateway.list_services(caller, &group).await?;
+                let (_, names) = gateway.list_services(caller, &group, usize::MAX).await?;
                 Ok(reply::json(&names))
             }
             (V1Route::Service(name), _) => self.lists.get(&subscribe(name)?, query, request).await,

@@ -1,7 +1,8 @@
 //! The node's admin settings: switches, blacklist, persistent data, disabled clients and
 //! configuration entries.
 //!
-//! Every data core holds a replica. Commands reach the cores over ordered channels, so all
+//! The data cores share the configuration entries, and each holds a replica of the rest.
+//! Commands reach the cores over ordered channels, so all
 //! replicas apply the same commands in the same order. A standalone node validates a command and
 //! writes it to disk first. In a cluster Raft orders the commands, and the file is written after.
 
@@ -15,13 +16,15 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use rollcall_admin::{Pending, ProposalError, ProposalOutcome, QueryError};
 use rollcall_base::config::Config;
+use rollcall_base::runtime::config_feed::ConfigFeed;
 use rollcall_base::runtime::messages::ToCore;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::cluster::link::Backoff;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::config::ConfigCommand;
+use rollcall_core::meta::config::{ConfigCommand, ConfigKey, ConfigStore};
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
+use rollcall_core::model::names::CoreId;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
 use rollcall_meta::store::SettingsStore;
@@ -37,6 +40,8 @@ const FINAL_SAVE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The authoritative admin settings of this node, and their file.
 pub(crate) struct AdminSettings {
     cores: Rc<CoreClient>,
+    /// The feed of each core.
+    config_feeds: Vec<Arc<ConfigFeed>>,
     /// The state that every core has or is about to receive.
     state: RefCell<MetaState>,
     /// The state as of the last write. The writer brings it up to date, because a copy of `state`
@@ -78,12 +83,14 @@ impl AdminSettings {
     /// `state` is the content of `store`.
     pub(crate) fn new(
         cores: Rc<CoreClient>,
+        config_feeds: Vec<Arc<ConfigFeed>>,
         store: SettingsStore,
         state: MetaState,
         config: &Config,
     ) -> Self {
         Self {
             cores,
+            config_feeds,
             state: RefCell::new(state),
             written: RefCell::default(),
             keys_version: Cell::default(),
@@ -116,7 +123,7 @@ impl AdminSettings {
         self.send_to_cores(&command)
     }
 
-    /// Sends the cores a command without effect. They reply when they have applied all earlier ones.
+    /// The replies arrive when all cores serve the current configuration entries.
     pub(crate) fn sync_cores(&self) -> CoreReplies {
         self.send_to_cores(&MetaCommand::Config(ConfigCommand::PutAll {
             entries: Vec::new(),
@@ -126,9 +133,11 @@ impl AdminSettings {
 
     /// Replaces the whole state, here and on the cores.
     pub(crate) fn replace(&self, state: MetaState) {
-        self.cores
-            .broadcast(|| ToCore::Replace(Box::new(state.clone())));
+        self.cores.broadcast(|| {
+            ToCore::Replace(Box::new(state.clone().with_configs(ConfigStore::default())))
+        });
         self.state.replace(state);
+        self.send_configs(None, |_, _| false);
         self.unsaved.replace(None);
         self.keys_version.update(|version| version + 1);
     }
@@ -304,10 +313,40 @@ impl AdminSettings {
     }
 
     fn send_to_cores(&self, command: &MetaCommand) -> CoreReplies {
+        if command.is_config() {
+            let (keys, bytes) = (
+                Arc::from(command.config_keys()),
+                bincode::serialized_size(command).unwrap_or_default(),
+            );
+            return self.send_configs(Some(&keys), |feed, store| feed.leave(store, &keys, bytes));
+        }
+        let replies = self
+            .cores
+            .request_all(|ticket| ToCore::Apply(ticket, command.clone()));
         if command.value_id().is_some_and(AccessKey::is_key_id) {
             self.keys_version.update(|version| version + 1);
+            // No later write may overtake this, or a revoked key could read it.
+            self.send_configs(Some(&Arc::default()), |_, _| false);
         }
-        self.cores
-            .request_all(|ticket| ToCore::Apply(ticket, command.clone()))
+        replies
+    }
+
+    /// Sends the current entries to each core for which they are not left in its feed.
+    fn send_configs(
+        &self,
+        written: Option<&Arc<[ConfigKey]>>,
+        leave: impl Fn(&ConfigFeed, &Arc<ConfigStore>) -> bool,
+    ) -> CoreReplies {
+        let store = Arc::new(self.state().configs().clone());
+        let feeds = self.config_feeds.iter().zip((0..).map(CoreId));
+        let replies = feeds
+            .filter(|(feed, _)| !leave(feed, &store))
+            .map(|(feed, core)| {
+                feed.on_sent();
+                let message =
+                    |ticket| ToCore::Configs(ticket, Arc::clone(&store), written.cloned());
+                (core, self.cores.request(core, message))
+            });
+        replies.collect()
     }
 }

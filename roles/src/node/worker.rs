@@ -165,7 +165,6 @@ impl Worker {
         self.reload_centers();
         self.load_keys();
         self.load_nacos_settings();
-        self.on_config_change(None);
         if self.transport.links.is_none() {
             self.update_stored(|instances, meta| instances.start_standalone(meta));
         }

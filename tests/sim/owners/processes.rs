@@ -201,6 +201,7 @@ impl ClusterWorld {
             SessionOptions {
                 memory: Arc::clone(memory),
                 is_cluster_node: true,
+                pacing: self.scenario.pacing(),
                 ..SessionOptions::default()
             },
         );

@@ -3,6 +3,7 @@
 
 use rollcall_core::cluster::link::Roles;
 use rollcall_core::cluster::slots::SlotCount;
+use rollcall_core::session::{Pacing, SessionOptions};
 
 use super::NODES_MAX;
 use super::second_faults::SecondFault;
@@ -83,6 +84,8 @@ pub(crate) struct Scenario {
     pub(crate) has_fleet: bool,
     /// Whether faults come one at a time. The clocks are then close, and the history is checked.
     pub(crate) is_drill: bool,
+    /// Whether most lists count as long, so that their pushes are paced.
+    pub(crate) is_paced: bool,
     /// Whether half of the clients use the Rust client.
     pub(crate) has_rust_clients: bool,
     pub(crate) outage: Option<OutageKind>,
@@ -128,6 +131,7 @@ impl Scenario {
             has_older_node: seed % 5 == 2,
             has_remote_center,
             has_fleet: Random::new(seed ^ 0x6a7e).chance(250),
+            is_paced: false,
             is_drill: false,
             has_rust_clients: seed / 16 % 7 == 4,
             outage: (random.chance(500) && is_possible).then_some(outage),
@@ -152,6 +156,7 @@ impl Scenario {
             has_older_node: false,
             has_remote_center: false,
             has_fleet: false,
+            is_paced: false,
             is_drill: false,
             has_rust_clients: false,
             outage: None,
@@ -167,6 +172,14 @@ impl Scenario {
             session: !self.has_operators || node != 4,
             data: !self.has_operators || node != 3,
             meta: node < self.meta_nodes,
+        }
+    }
+
+    pub(super) fn pacing(&self) -> Pacing {
+        let pacing = SessionOptions::default().pacing;
+        Pacing {
+            bytes_min: if self.is_paced { 128 } else { pacing.bytes_min },
+            ..pacing
         }
     }
 

@@ -64,7 +64,7 @@ impl ProtocolRange {
     /// The versions that this build supports.
     pub const SUPPORTED: Self = Self {
         lowest: 1,
-        highest: 6,
+        highest: 7,
     };
 
     /// Returns the highest version that both ranges contain.

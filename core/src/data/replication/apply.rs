@@ -45,6 +45,7 @@ impl<'a> ReplicaWriter<'a> {
             let register_id = registration.register_id;
             let (old, new) = datum.import_claims(&register_id, registration.claims);
             state.stored.replace(old.as_deref(), new.as_deref());
+            state.datums.on_change(id, old.as_deref(), new.as_deref());
             if let Some(new) = new.as_ref().filter(|it| it.awaits_client()) {
                 state.retention.add_awaited(new, &mut state.capacity);
             }

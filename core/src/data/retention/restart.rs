@@ -28,6 +28,7 @@ pub(in crate::data) fn restore(
 ) {
     let is_complete = state.journal.is_complete();
     let mut awaited = Vec::new();
+    state.datums.drop_lookups();
     for service in replayed {
         let data_info_id = service.data_info_id;
         // One update per service: all cores share the memory budget, and they start together.

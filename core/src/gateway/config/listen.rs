@@ -15,7 +15,8 @@ const EMPTY_MD5: &str = "d41d8cd98f00b204e9800998ecf8427e";
 /// that spells the default namespace as the SDK does.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListenKey {
-    pub(super) key: ConfigKey,
+    /// The entry.
+    pub key: ConfigKey,
     /// Whether the client left the namespace empty.
     pub(super) omits_namespace: bool,
 }

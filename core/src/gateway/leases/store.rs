@@ -28,6 +28,8 @@ struct Indexes {
     published: BTreeMap<LeaseClient, BTreeSet<Arc<LeaseKey>>>,
     /// The memory of the copies. That of published leases counts in the session's budget.
     copy_bytes: usize,
+    /// The memory of all leases.
+    bytes: usize,
 }
 
 /// What the indexes hold for one lease. The default is that of an absent lease.
@@ -36,6 +38,7 @@ struct Indexed {
     due_at: Option<Instant>,
     offer_at: Option<Instant>,
     is_published: bool,
+    bytes: usize,
     copy_bytes: usize,
 }
 
@@ -46,6 +49,7 @@ impl Indexed {
             due_at: lease.due_at(),
             offer_at: lease.offer_at(),
             is_published: !lease.is_copy(),
+            bytes,
             copy_bytes: if lease.is_copy() { bytes } else { 0 },
         }
     }
@@ -56,6 +60,7 @@ impl Indexes {
         reschedule(&mut self.due, key, before.due_at, after.due_at);
         reschedule(&mut self.offers, key, before.offer_at, after.offer_at);
         self.copy_bytes = self.copy_bytes + after.copy_bytes - before.copy_bytes;
+        self.bytes = self.bytes + after.bytes - before.bytes;
         if after.is_published && !before.is_published {
             let of_client = self.published.entry(key.client.clone()).or_default();
             of_client.insert(Arc::clone(key));
@@ -87,6 +92,10 @@ fn reschedule(
 }
 
 impl LeaseStore {
+    pub(super) fn bytes(&self) -> usize {
+        self.indexes.bytes
+    }
+
     pub(super) fn get(&self, key: &LeaseKey) -> Option<&Lease> {
         self.leases.get(key).map(Box::as_ref)
     }

@@ -65,6 +65,10 @@ pub(super) struct OutgoingOffer {
 }
 
 impl LeaseTable {
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.store.bytes()
+    }
+
     pub(super) fn new(homes: Homes) -> Self {
         Self {
             homes,

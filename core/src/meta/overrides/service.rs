@@ -14,7 +14,7 @@ use super::record::{Override, Scope};
 #[derive(Debug)]
 pub(crate) struct ServiceOverrides {
     service: DataInfoId,
-    by_address: BTreeMap<InstanceAddress, Override>,
+    by_address: BTreeMap<InstanceAddress, Arc<Override>>,
     metadata_bytes: usize,
 }
 
@@ -46,7 +46,7 @@ impl ServiceOverrides {
         let replaced = if stored.is_empty() {
             self.by_address.remove(&address)
         } else {
-            self.by_address.insert(address, stored)
+            self.by_address.insert(address, Arc::new(stored))
         };
         self.metadata_bytes -= replaced.map_or(0, |it| it.metadata_bytes());
     }
@@ -84,10 +84,15 @@ impl ServiceOverrides {
     }
 
     pub(super) fn get(&self, address: &InstanceAddress) -> Option<&Override> {
+        self.shared(address).map(Arc::as_ref)
+    }
+
+    /// The override of an address. Every change replaces the record.
+    pub(crate) fn shared(&self, address: &InstanceAddress) -> Option<&Arc<Override>> {
         self.by_address.get(address)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&InstanceAddress, &Override)> {
-        self.by_address.iter()
+        self.by_address.iter().map(|(address, it)| (address, &**it))
     }
 }

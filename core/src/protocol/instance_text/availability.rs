@@ -1,6 +1,6 @@
 //! Leaves disabled and unhealthy instances out of a list of texts.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
 
@@ -60,17 +60,39 @@ pub(crate) fn has_unavailable(publisher: &Publisher) -> bool {
         && State::all_of(publisher).any(|state| state != State::Available)
 }
 
-/// Removes the disabled instances, and the unhealthy ones unless the protect threshold is reached.
-/// In that case they appear as healthy.
-pub(crate) fn available(publishers: Vec<Arc<Publisher>>, threshold: f64) -> Vec<Arc<Publisher>> {
-    let is_protected = threshold > 0.0 && {
-        let states = publishers.iter().flat_map(|it| State::all_of(it));
-        let enabled = states.filter(|&state| state != State::Disabled);
-        let (healthy, total) = enabled.fold((0, 0), |(healthy, total), state| {
-            (healthy + usize::from(state == State::Available), total + 1)
+/// The numbers of healthy and of enabled instances.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Health {
+    healthy: usize,
+    enabled: usize,
+}
+
+impl Health {
+    pub(crate) fn of(publisher: &Publisher) -> Self {
+        let each = State::all_of(publisher).map(|state| Self {
+            healthy: usize::from(state == State::Available),
+            enabled: usize::from(state != State::Disabled),
         });
-        is_protected(healthy, total, threshold)
-    };
+        each.sum()
+    }
+
+    pub(crate) fn is_protected(self, threshold: f64) -> bool {
+        is_protected(self.healthy, self.enabled, threshold)
+    }
+}
+
+impl std::iter::Sum for Health {
+    fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
+        parts.fold(Self::default(), |sum, it| Self {
+            healthy: sum.healthy + it.healthy,
+            enabled: sum.enabled + it.enabled,
+        })
+    }
+}
+
+/// Removes the disabled instances of a publisher, and the unhealthy ones unless the protect threshold is reached.
+/// In that case they appear as healthy. Returns `None` if all are available.
+pub(crate) fn available(publisher: &Publisher, is_protected: bool) -> Option<Publisher> {
     let edit = |text: Text<'_>| match State::of(text) {
         None | Some(State::Available) => BoxEdit::Keep,
         Some(State::Unhealthy) if is_protected => {
@@ -79,14 +101,8 @@ pub(crate) fn available(publishers: Vec<Arc<Publisher>>, threshold: f64) -> Vec<
         }
         Some(State::Unhealthy | State::Disabled) => BoxEdit::Remove,
     };
-    let remaining = publishers.into_iter().filter_map(|publisher| {
-        if !has_unavailable(&publisher) {
-            return Some(publisher);
-        }
-        let boxes = publisher.boxes.edited(edit).filter(|it| !it.is_empty())?;
-        Some(Arc::new(publisher.with_boxes(boxes)))
-    });
-    remaining.collect()
+    has_unavailable(publisher)
+        .then(|| publisher.with_boxes(publisher.boxes.edited(edit).unwrap_or_default()))
 }
 
 #[cfg(test)]
@@ -94,8 +110,11 @@ mod tests {
     use super::*;
 
     fn remaining(texts: &[&str], threshold: f64) -> Vec<String> {
-        let publishers = texts.chunks(2).map(|it| Arc::new(Publisher::sample(it)));
-        let publishers = available(publishers.collect(), threshold);
+        let publishers = texts.chunks(2).map(Publisher::sample);
+        let health: Health = publishers.clone().map(|it| Health::of(&it)).sum();
+        let publishers = Vec::from_iter(
+            publishers.map(|it| available(&it, health.is_protected(threshold)).unwrap_or(it)),
+        );
         let texts = publishers.iter().flat_map(|it| it.boxes.texts().flatten());
         texts.map(|it| it.to_string_lossy().into_owned()).collect()
     }

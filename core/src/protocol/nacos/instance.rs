@@ -97,6 +97,7 @@ impl<'a> InstanceText<'a> {
         self.field(HEALTHY).is_none_or(|value| value != "false")
     }
 
+    #[cfg(test)]
     pub(crate) fn cluster(self) -> String {
         self.field(CLUSTER)
             .unwrap_or_else(|| DEFAULT_CLUSTER.to_owned())

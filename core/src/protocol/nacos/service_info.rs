@@ -1,19 +1,25 @@
 //! The instance list of a service as Nacos clients see it. It is encoded once per version and
 //! filter, and shared by all subscribers.
 
+mod hosts;
+#[cfg(test)]
+mod oracle;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use serde::ser::SerializeSeq;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::model::names::{DataInfoId, Name, OwnerTag, RegisterId};
-use crate::model::publisher::Publisher;
 
-use super::instance::{InstanceText, without_brackets};
+use super::instance::without_brackets;
 use super::timers::HeartbeatTimer;
-use super::{GROUP_SEPARATOR, Instance, Visibility, repeat_of};
+use super::{Instance, repeat_of};
+
+pub(crate) use hosts::{HostEntry, HostList};
+#[cfg(test)]
+pub(crate) use oracle::encode;
 
 /// How long clients may cache a list, in milliseconds.
 pub(crate) const CACHE_MS: u32 = 10_000;
@@ -47,19 +53,11 @@ pub(crate) fn is_protected(healthy: usize, enabled: usize, threshold: f64) -> bo
     healthy < enabled && healthy as f64 <= least && least > 0.0
 }
 
-/// A published value that may appear in a list. Its metadata is parsed only while it is written.
-struct Candidate<'a> {
-    text: Cow<'a, str>,
-    cluster: String,
-    is_enabled: bool,
-    is_healthy: bool,
-}
-
 /// The Nacos `ServiceInfo` object. No field may be null or missing, because some clients fail on
 /// that.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct ServiceInfo<'a> {
+struct ServiceInfo<'a, H> {
     name: &'a str,
     group_name: &'a str,
     clusters: &'a str,
@@ -72,29 +70,7 @@ struct ServiceInfo<'a> {
     reach_protection_threshold: bool,
     valid: bool,
     /// Must stay the last field: see [`hosts`].
-    hosts: Hosts<'a>,
-}
-
-/// The instances of a service, which are serialized one at a time.
-struct Hosts<'a> {
-    candidates: &'a [Candidate<'a>],
-    /// `group@@service`.
-    service: &'a str,
-    are_protected: bool,
-}
-
-impl Serialize for Hosts<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut list = serializer.serialize_seq(None)?;
-        for candidate in self.candidates {
-            if let Some(mut instance) = Instance::parse(&candidate.text) {
-                instance.cluster.clone_from(&candidate.cluster);
-                instance.healthy |= self.are_protected;
-                list.serialize_element(&host(&instance, self.service))?;
-            }
-        }
-        list.end()
-    }
+    hosts: H,
 }
 
 /// An instance in the list of a service.
@@ -149,82 +125,6 @@ impl ListPlace {
     }
 }
 
-/// The instances of a list, ordered by address.
-fn candidates<'a>(
-    visibility: Visibility,
-    publishers: impl Iterator<Item = &'a Publisher>,
-) -> Vec<Candidate<'a>> {
-    let mut by_address = BTreeMap::new();
-    for publisher in publishers.filter(|it| visibility.is_visible(&it.register_id, true)) {
-        let recency = (publisher.precedence.stamp, publisher.precedence.timestamp);
-        for text in publisher.boxes.texts().flatten() {
-            let text = text.to_string_lossy();
-            let Some(parsed) = InstanceText::parse(&text) else {
-                continue;
-            };
-            let cluster = visibility.cluster_of(&publisher.register_id, &publisher.zone);
-            let cluster = cluster.unwrap_or_else(|| parsed.cluster());
-            let address =
-                ListPlace::new(parsed.host, parsed.port, &cluster, &publisher.register_id);
-            let (is_enabled, is_healthy) = (parsed.is_enabled(), parsed.is_healthy());
-            let newest = by_address.entry(address).or_insert((recency, None));
-            if recency >= newest.0 {
-                let candidate = Candidate {
-                    text,
-                    cluster,
-                    is_enabled,
-                    is_healthy,
-                };
-                *newest = (recency, Some(candidate));
-            }
-        }
-    }
-    by_address.into_values().filter_map(|(_, it)| it).collect()
-}
-
-/// Encodes a service, followed by the closing brace of the object whose last field it is.
-pub(crate) fn encode<'a>(
-    service: &DataInfoId,
-    filter: &InstanceFilter,
-    protect_threshold: f64,
-    visibility: Visibility,
-    last_ref_time: u64,
-    publishers: impl Iterator<Item = &'a Publisher>,
-) -> Vec<u8> {
-    let mut candidates = candidates(visibility, publishers);
-    let clusters = filter.cluster_set();
-    candidates
-        .retain(|it| it.is_enabled && (clusters.is_empty() || clusters.contains(&*it.cluster)));
-    let healthy = candidates.iter().filter(|it| it.is_healthy).count();
-    let are_protected = is_protected(healthy, candidates.len(), protect_threshold);
-    candidates.retain(|it| it.is_healthy || are_protected || !filter.only_healthy);
-    let grouped = format!("{}{GROUP_SEPARATOR}{}", service.group(), service.data_id());
-    let info = ServiceInfo {
-        name: if filter.is_grouped {
-            &grouped
-        } else {
-            service.data_id()
-        },
-        group_name: service.group(),
-        clusters: &filter.clusters,
-        cache_millis: CACHE_MS,
-        last_ref_time,
-        checksum: "",
-        all_ips_of_2: false,
-        all_ips: false,
-        reach_protection_threshold: are_protected,
-        valid: true,
-        hosts: Hosts {
-            candidates: &candidates,
-            service: &grouped,
-            are_protected,
-        },
-    };
-    let mut json = serde_json::to_vec(&info).expect("strings and numbers always serialize to JSON");
-    json.push(b'}');
-    json
-}
-
 /// An encoded service without the closing brace of the enclosing object.
 pub fn standalone(service: &Bytes) -> Bytes {
     service.slice(..service.len().saturating_sub(1))
@@ -256,14 +156,7 @@ pub fn encode_empty(service: &DataInfoId, last_ref_time: u64) -> Vec<u8> {
         only_healthy: false,
         is_grouped: false,
     };
-    encode(
-        service,
-        &filter,
-        0.0,
-        Visibility::default(),
-        last_ref_time,
-        std::iter::empty(),
-    )
+    HostList::select([].iter(), &filter, 0.0).encode(service, last_ref_time)
 }
 
 /// An instance as it appears in lists. `service` is `group@@name`.
@@ -292,7 +185,8 @@ mod tests {
 
     use super::*;
     use crate::model::names::RegistrationOwner;
-    use crate::protocol::nacos::repeated_register_id;
+    use crate::model::publisher::Publisher;
+    use crate::protocol::nacos::{Visibility, repeated_register_id};
 
     fn publisher(stamp: u64, texts: &[&str]) -> Publisher {
         Publisher {

@@ -240,6 +240,18 @@ impl PushScheduler {
         version: DatumVersion,
         body: Bytes,
     ) {
+        self.on_paced_body(now, key, version, None, body);
+    }
+
+    /// Like [`Self::on_body`], but subscribers that have the version `released` get no push.
+    pub(super) fn on_paced_body(
+        &mut self,
+        now: Instant,
+        key: &TopicKey,
+        version: DatumVersion,
+        released: Option<DatumVersion>,
+        body: Bytes,
+    ) {
         let Some(&index) = self.by_key.get(key) else {
             return;
         };
@@ -251,13 +263,19 @@ impl PushScheduler {
             self.highest_version = self.highest_version.max(version);
         }
         let is_newer = topic.version != Some(version);
-        if is_newer || topic.is_awaiting_body {
+        // A requested body counts from its first use, so that a slow core makes progress.
+        (topic.is_paced, topic.current_at) =
+            (released.is_some(), (!topic.is_awaiting_body).then_some(now));
+        let released = released.unwrap_or(version);
+        let is_released = topic.version.is_none() || topic.released < released;
+        if is_newer || topic.body.is_none() {
             topic.body = Some(Rc::new(SharedBody::new(body)));
             topic.crc = None;
-            topic.is_awaiting_body = false;
         }
+        topic.is_awaiting_body = false;
         topic.version = Some(version);
-        if is_newer {
+        if is_released {
+            topic.released = released;
             topic.changed_at = now;
             topic.begin_fanout();
         }
@@ -412,7 +430,7 @@ impl PushScheduler {
             // The gateway answers a call with the first list, which must not wait for unread pushes.
             (connection.connect_id.is_gateway() && group.has_new_subscriber()).then_some(false)
         } else {
-            group.due_push(version)
+            group.due_push(topic.released)
         };
         let Some(is_change) = due.filter(|_| group.retry_at <= now) else {
             return VisitOutcome::Done;
@@ -422,7 +440,10 @@ impl PushScheduler {
             topic.has_withheld = true;
             return VisitOutcome::Done;
         }
-        if topic.body.is_none() {
+        // A Bolt client has no barrier that would bring its first list up to date.
+        let needs_latest =
+            topic.may_be_outdated(now) && !is_change && !connection.connect_id.is_gateway();
+        if topic.body.is_none() || needs_latest {
             return VisitOutcome::NoBody;
         }
         if self.in_flight.is_full() {
@@ -454,7 +475,6 @@ impl PushScheduler {
     ) {
         let PushTarget {
             group: index,
-            version,
             is_change,
             ..
         } = target;
@@ -469,14 +489,15 @@ impl PushScheduler {
             // This push will probably be cancelled, so the others would never get their turn.
             group.add_new_subscribers_to(request_id);
         }
-        self.topics[group.topic.position()].in_flight += 1;
+        let topic = &mut self.topics[group.topic.position()];
+        topic.in_flight += 1;
         stats.pushes_retried += u64::from(group.failures > 0);
         stats.pushes_sent += 1;
         actions.push(PushAction::Push {
             connect_id: connection.connect_id,
             request_id,
         });
-        if !is_change && !connection.is_blocked && group.due_push(version).is_some() {
+        if !is_change && !connection.is_blocked && group.due_push(topic.released).is_some() {
             self.enqueue(index);
         }
     }

@@ -7,16 +7,16 @@
 
 mod body_cache;
 mod encoder;
+mod entries;
+mod pace;
 mod ref_times;
+mod sender;
 mod view;
 mod watched;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
-
-use bytes::Bytes;
 
 use crate::cluster::exchange::{DatumChange, ToData};
 use crate::cluster::resync::VisibleList;
@@ -32,25 +32,20 @@ use crate::support::tables::{Seed, SeededMap};
 
 use super::service_index::ServiceIndex;
 use crate::query::topic::Projection;
+use crate::session::core_message::{ListRead, ToSocket};
 use crate::session::options::SessionOptions;
 use body_cache::BodyCache;
-use encoder::ListEncoder;
 pub(super) use encoder::ListRules;
-use ref_times::is_nacos;
+pub(super) use pace::WaitingRead;
+use sender::{BodySender, MissedTopics, Outcome};
 use view::DatumView;
-use watched::{CachedBody, WatchedService, merge_delay};
+use watched::WatchedService;
 
 /// Work that the interests leave to the service side.
 #[derive(Debug)]
 pub(super) enum InterestAction {
     ToOwner(ToData),
-    Body {
-        core: CoreId,
-        data_info_id: DataInfoId,
-        projection: Projection,
-        version: DatumVersion,
-        body: Bytes,
-    },
+    ToSocket(CoreId, ToSocket),
 }
 
 /// The watched services whose home is this core.
@@ -71,9 +66,9 @@ pub(super) struct Interests {
     cache: BodyCache,
     /// The cores whose channel is full, and the topics that they missed. They get the latest bodies
     /// when it has room.
-    congested: BTreeMap<CoreId, BTreeSet<(DataInfoId, Projection)>>,
-    /// The minimum time between two change pushes of one service. Changes in between are merged.
-    push_interval_min: Duration,
+    congested: MissedTopics,
+    /// The services with a list that is paced or partly encoded, by the time at which it is due.
+    resumed: BTreeSet<(Instant, DataInfoId)>,
     /// The services that changed again too soon, by the time at which their bodies may be sent.
     postponed: BTreeSet<(Instant, DataInfoId)>,
     /// The services whose Nacos lists are held back, by the time of their next check.
@@ -92,7 +87,7 @@ impl Interests {
             memory: Arc::clone(&options.memory),
             cache: BodyCache::new(options.body_cache_bytes_max),
             congested: BTreeMap::new(),
-            push_interval_min: options.push_interval_min,
+            resumed: BTreeSet::new(),
             postponed: BTreeSet::new(),
             held: BTreeSet::new(),
         }
@@ -279,6 +274,26 @@ impl Interests {
         }
     }
 
+    /// Lets a read bypass the pacing of a list. A long poll waits for the next push, if its barrier lasts that long.
+    pub(super) fn on_read(
+        &mut self,
+        now: Instant,
+        id: &DataInfoId,
+        read: &ListRead,
+        waiting: WaitingRead,
+    ) {
+        let body = self
+            .watched
+            .get_mut(id)
+            .and_then(|it| it.bodies.get_mut(&read.projection));
+        if let Some(pace) = body.and_then(|it| it.pace.as_mut())
+            && !(read.is_long_poll && pace.until.since(now) <= limits::READ_BARRIER_TIMEOUT / 2)
+            && pace.add_read(waiting)
+        {
+            self.mark_changed(id.clone());
+        }
+    }
+
     /// Records that a core's last subscriber of a topic left. The body stays cached, so a client
     /// that leaves and rejoins causes no encoding.
     pub(super) fn unwatch(
@@ -414,7 +429,8 @@ impl Interests {
         let idle = self.idle.first().map(|&(at, _)| self.idle_deadline(at));
         let postponed = self.postponed.first().map(|&(at, _)| at);
         let held = self.held.first().map(|&(at, _)| at);
-        [unanswered, idle, postponed, held]
+        let resumed = self.resumed.first().map(|&(at, _)| at);
+        [unanswered, idle, postponed, held, resumed]
             .into_iter()
             .flatten()
             .min()
@@ -454,18 +470,20 @@ impl Interests {
                 self.mark_changed(id);
             }
         }
+        while self
+            .resumed
+            .first()
+            .is_some_and(|(at, _)| *at <= now.monotonic)
+            && let Some((_, id)) = self.resumed.pop_first()
+        {
+            self.mark_changed(id);
+        }
         while let Some(data_info_id) = self.changed.pop_front() {
             if !self.postpone(now.monotonic, &data_info_id) {
-                let watched = self.watched.get_mut(&data_info_id);
-                let hold = watched.and_then(|it| it.hold_nacos_lists(now.monotonic, rules.meta));
-                let hold = hold.filter(|_| !is_degraded(&data_info_id));
-                if let Some(hold) = hold {
-                    hold.schedule(&data_info_id, &mut self.held, actions);
-                }
                 self.send_bodies(
                     now.monotonic,
                     &data_info_id,
-                    hold.is_some(),
+                    &is_degraded,
                     rules,
                     stats,
                     actions,
@@ -533,16 +551,12 @@ impl Interests {
         }
     }
 
-    /// Sends each changed projection to all interested cores, and each unchanged one to the cores
-    /// that requested it.
-    ///
-    /// While the changes of a large list are being merged, a requesting core gets the body that the
-    /// others already have, and the next one together with them.
+    /// Sends the bodies of a changed service, and schedules those that must wait.
     fn send_bodies(
         &mut self,
         now: Instant,
         id: &DataInfoId,
-        holds_nacos_lists: bool,
+        is_degraded: &dyn Fn(&DataInfoId) -> bool,
         rules: ListRules<'_>,
         stats: &mut Stats,
         actions: &mut Vec<InterestAction>,
@@ -550,61 +564,32 @@ impl Interests {
         let Some(watched) = self.watched.get_mut(id) else {
             return;
         };
-        watched.is_changed = false;
-        let Some(view) = watched.overlay.as_deref().or(watched.view.as_ref()) else {
-            return;
+        let hold = watched
+            .hold_nacos_lists(now, rules.meta)
+            .filter(|_| !is_degraded(id));
+        if let Some(hold) = hold {
+            hold.schedule(id, &mut self.held, actions);
+        }
+        let sender = BodySender {
+            now,
+            id,
+            rules,
+            is_degraded,
+            holds_nacos_lists: hold.is_some(),
+            cache: &mut self.cache,
+            congested: &mut self.congested,
+            stats,
+            actions,
+            outcome: Outcome::default(),
         };
-        let is_held = |it: &Projection| holds_nacos_lists && is_nacos(it);
-        let waiting = std::mem::take(&mut watched.waiting);
-        let merges_until = watched.merges_until.filter(|until| *until > now);
-        let (mut encoded_bytes, mut is_behind) = (0, false);
-        for (projection, cores) in watched.interested.iter().filter(|(it, _)| !is_held(it)) {
-            let previous = watched.bodies.get(projection);
-            let merged = previous.filter(|body| merges_until.is_some() && body.is_expensive());
-            let newest = view.projection_version(projection);
-            let version = merged.map_or(newest, |previous| previous.version);
-            is_behind |= version < newest;
-            let is_newer = previous.is_none_or(|previous| previous.version < version);
-            let needs_body =
-                |core: &CoreId| is_newer || waiting.contains(&(projection.clone(), *core));
-            if !cores.iter().any(needs_body) {
-                continue;
-            }
-            let encode = || {
-                stats.bodies_encoded += 1;
-                Bytes::from(ListEncoder::new(rules, id).encode(view, projection))
-            };
-            let body = match previous.and_then(|body| body.bytes_of(version)) {
-                Some(bytes) => bytes,
-                None => {
-                    let (bytes, plain_bytes) = watched.build_body(projection, version, encode);
-                    watched.ref_times.on_encoded(projection, version);
-                    encoded_bytes += plain_bytes;
-                    let body = CachedBody::new(version, bytes.clone(), plain_bytes);
-                    self.cache.insert(id, &mut watched.bodies, projection, body);
-                    bytes
-                }
-            };
-            for &core in cores.iter().filter(|core| needs_body(core)) {
-                if let Some(missed) = self.congested.get_mut(&core) {
-                    missed.insert((id.clone(), projection.clone()));
-                    continue;
-                }
-                actions.push(InterestAction::Body {
-                    core,
-                    data_info_id: id.clone(),
-                    projection: projection.clone(),
-                    version,
-                    body: body.clone(),
-                });
-            }
+        let outcome = sender.send(watched);
+        if let Some(at) = outcome.resumes_at {
+            // Bounded by the projections of the watched services: each adds the same time until that has come.
+            self.resumed.insert((at, id.clone()));
         }
-        if holds_nacos_lists {
-            watched.waiting = waiting.into_iter().filter(|it| is_held(&it.0)).collect();
-        }
-        let delay = self.push_interval_min.max(merge_delay(encoded_bytes));
-        watched.merges_until = merges_until.max((!delay.is_zero()).then(|| now + delay));
-        if is_behind && let Some(until) = watched.defer_until_merged() {
+        if outcome.is_merging
+            && let Some(until) = watched.defer_until_merged()
+        {
             self.postponed.insert((until, id.clone()));
         }
     }

@@ -11,9 +11,10 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{CoreId, DataInfoId};
 use crate::model::version::DatumVersion;
-use crate::session::core_message::{Barrier, BarrierKind, ToSocket};
+use crate::session::core_message::{Barrier, BarrierKind, BarrierResult, ToSocket};
 
 use super::ServiceHandler;
+use super::interests::WaitingRead;
 
 /// The recent writes to watched services, and the reads that wait for an owner.
 #[derive(Debug, Default)]
@@ -42,6 +43,7 @@ struct VersionRequest {
     until: Instant,
     core: CoreId,
     number: u32,
+    kind: BarrierKind,
 }
 
 impl Reads {
@@ -98,7 +100,7 @@ impl ServiceHandler<'_> {
             && !self.side.degraded.slots.contains(&service);
         let written = match kind {
             _ if !follows_owner => Some(DatumVersion::UNKNOWN),
-            BarrierKind::Read => self.side.reads.written_version(now, &service),
+            BarrierKind::Read(_) => self.side.reads.written_version(now, &service),
             BarrierKind::Write => {
                 self.side.reads.record_write(now, service.clone());
                 Some(DatumVersion::UNKNOWN)
@@ -109,7 +111,7 @@ impl ServiceHandler<'_> {
                 .cluster()
                 .is_some_and(|it| !it.owner_supports(&service, 6))
         {
-            return self.pass_barrier(core, number, &service, written);
+            return self.pass_barrier(core, number, kind, &service, written);
         }
         let reads = &mut self.side.reads;
         reads.last_token += 1;
@@ -120,6 +122,7 @@ impl ServiceHandler<'_> {
                 until,
                 core,
                 number,
+                kind,
             },
         );
         self.send_to_owner(ToData::Version {
@@ -130,19 +133,23 @@ impl ServiceHandler<'_> {
 
     pub(super) fn on_version(&mut self, service: &DataInfoId, token: Token, version: DatumVersion) {
         let reads = &mut self.side.reads;
-        let Some(VersionRequest { core, number, .. }) = reads.requests.remove(&token) else {
+        let Some(VersionRequest {
+            core, number, kind, ..
+        }) = reads.requests.remove(&token)
+        else {
             return;
         };
         if let Some(write) = reads.writes.get_mut(service).filter(|it| it.after < token) {
             write.version = Some(version);
         }
-        self.pass_barrier(core, number, service, Some(version));
+        self.pass_barrier(core, number, kind, service, Some(version));
     }
 
     fn pass_barrier(
         &mut self,
         core: CoreId,
         number: u32,
+        kind: BarrierKind,
         service: &DataInfoId,
         written: Option<DatumVersion>,
     ) {
@@ -152,7 +159,18 @@ impl ServiceHandler<'_> {
         let version = written
             .max(shown)
             .max(overridden.map(DatumVersion::successor));
-        let version = version.unwrap_or(DatumVersion::UNKNOWN);
-        self.send_to_socket(core, ToSocket::BarrierPassed { number, version });
+        let floor = version.unwrap_or(DatumVersion::UNKNOWN);
+        if let BarrierKind::Read(read) = kind {
+            let waiting = WaitingRead {
+                core,
+                number,
+                floor,
+            };
+            self.side
+                .interests
+                .on_read(self.now.monotonic, service, &read, waiting);
+        }
+        let result = BarrierResult::Floor(floor);
+        self.send_to_socket(core, ToSocket::BarrierPassed { number, result });
     }
 }

@@ -120,8 +120,48 @@ fn the_only_subscriber_comes_and_goes_without_another_encoding() {
 }
 
 #[test]
-fn a_long_list_that_changes_all_the_time_is_encoded_now_and_then() {
-    let mut node = TestSessionNode::new(1);
+fn a_deploy_costs_each_subscriber_few_lists_and_delays_no_change_for_long() {
+    let mut node = TestSessionNode::new(2);
+    let (client, other, zoned) = (node.open(0), node.open(1), node.open(1));
+    node.publish_as(
+        "long",
+        "z",
+        client,
+        "s",
+        1,
+        &"x".repeat(limits::PACED_LIST_BYTES_MIN),
+    );
+    node.subscribe(client, "s", "sub");
+    node.subscribe(other, "s", "sub");
+    node.subscribe_in(
+        crate::model::names::Scope::Zone,
+        super::node::ZONE,
+        zoned,
+        "s",
+        "sub",
+    );
+    node.settle();
+
+    for version in 1..=100 {
+        node.publish(client, "s", version, &version.to_string());
+        node.settle_recording();
+        let seen: i64 = node.last_pushed_to(other).unwrap().parse().unwrap();
+        assert!(version - seen <= 20, "{seen} after {version}");
+        node.advance(Duration::from_millis(20));
+    }
+
+    let lists = [client, other, zoned]
+        .map(|id| node.history.iter().filter(|it| it.connect_id == id).count());
+    assert_eq!(lists, [5, 5, 100], "the list of the zone is short");
+}
+
+#[test]
+fn without_pacing_a_long_list_that_changes_all_the_time_is_encoded_now_and_then() {
+    let options = SessionOptions {
+        pacing: crate::session::Pacing::every(Duration::ZERO),
+        ..SessionOptions::default()
+    };
+    let mut node = TestSessionNode::with_options(1, &options);
     let client = node.open(0);
     node.publish_as("long", "z", client, "s", 1, &"x".repeat(1 << 20));
     node.subscribe(client, "s", "sub");
@@ -190,4 +230,28 @@ fn the_number_of_idle_interests_is_bounded() {
     let is_interest = |is_interest: &&ToData| matches!(is_interest, ToData::NoInterest { .. });
 
     assert_eq!(node.to_owners.iter().filter(is_interest).count(), 100);
+}
+
+#[test]
+fn a_first_list_is_not_paced_while_another_push_is_unacknowledged() {
+    let mut node = TestSessionNode::new(1);
+    let (slow, late) = (node.open(0), node.open(0));
+    node.publish_as(
+        "long",
+        "z",
+        slow,
+        "s",
+        1,
+        &"x".repeat(limits::PACED_LIST_BYTES_MIN),
+    );
+    node.subscribe(slow, "s", "sub");
+    node.settle();
+    node.publish(slow, "s", 1, "released");
+    node.publish(slow, "s", 2, "paced");
+    node.advance(limits::PACED_BODY_AGE_MAX);
+    assert_eq!(node.sent().len(), 1);
+
+    node.subscribe(late, "s", "sub");
+
+    assert_eq!(node.sent()[0].texts(), ["paced"]);
 }

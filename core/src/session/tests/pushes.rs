@@ -377,6 +377,7 @@ fn a_list_that_no_frame_can_carry_is_counted_and_the_next_version_goes_out() {
             data_info_id: service(&remote),
             projection: Projection::All,
             version,
+            released: None,
             body,
         }),
     };

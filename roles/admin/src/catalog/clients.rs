@@ -9,6 +9,7 @@ use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::protocol::nacos::tools::services::NacosSubscriber;
 use rollcall_core::protocol::nacos::tools::{NacosPage, ToolApi};
+use rollcall_core::query::names::ByName;
 use rollcall_core::query::{ConnectionRow, PageCursor, Query, Selection, SubscriberRow};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -19,7 +20,7 @@ use crate::peer_query::{CatalogPeerQuery, ScanFilter};
 use crate::peers::{PeerQuery, ask_all, peer_queries};
 
 use super::context::{Context, Pieces, core_failure, unavailable};
-use super::scan::{self, ByName, Scan};
+use super::scan::{self, Scan};
 
 peer_queries! {
     Subscribers(of: DataInfoId) -> bincode(BTreeSet<NacosSubscriber>)

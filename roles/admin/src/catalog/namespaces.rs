@@ -9,9 +9,10 @@ use rollcall_core::meta::namespaces;
 use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceView;
 use rollcall_core::protocol::nacos::tools::{ToolApi, instance_id, namespace_name};
+use rollcall_core::query::names::ByName;
 
 use super::context::{Context, Pieces};
-use super::scan::{self, ByName};
+use super::scan;
 
 type Views = BTreeMap<String, NamespaceView>;
 

@@ -1,11 +1,11 @@
 //! Reads one page of the services that this node owns, for itself or for another node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rollcall_core::cluster::slots::{Slot, SlotTable};
 use rollcall_core::limits;
-use rollcall_core::model::names::{CoreId, DataInfoId};
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::model::publisher::Publisher;
 use rollcall_core::query::{PageCursor, Query, QueryResult, Selection};
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,7 @@ pub(super) async fn read(
     let mut page = ScanPage {
         rows: Vec::new(),
         next: Some(request.start.clone()),
-        lost: lost_slots(node, table.as_ref(), request),
+        lost: lost_slots(node, table.as_ref(), request.slots.as_ref()),
     };
     let (until, mut bytes) = (node.monotonic() + limits::CATALOG_PAGE_TIME, 0);
     while let Some((core, after)) = page.next.take().filter(|(core, _)| *core < cores) {
@@ -57,7 +57,8 @@ pub(super) async fn read(
         }
     }
     let table = node.slot_table();
-    page.lost.extend(lost_slots(node, table.as_ref(), request));
+    page.lost
+        .extend(lost_slots(node, table.as_ref(), request.slots.as_ref()));
     Ok(page)
 }
 
@@ -89,16 +90,30 @@ async fn read_slice(
 }
 
 /// The requested slots that this node does not own, or is still taking over.
-fn lost_slots(
+pub(super) fn lost_slots(
     node: &dyn AdminNode,
     table: Option<&SlotTable>,
-    request: &PageRequest,
+    slots: Option<&BTreeSet<Slot>>,
 ) -> BTreeSet<Slot> {
     let me = node.cluster().map(|cluster| cluster.node);
     let is_served = |slot: &Slot| {
         let row = table.and_then(|table| table.find_row(*slot));
         row.is_some_and(|row| row.is_complete && Some(row.owner) == me)
     };
-    let slots = request.slots.iter().flatten().copied();
+    let slots = slots.into_iter().flatten().copied();
     slots.filter(|slot| !is_served(slot)).collect()
+}
+
+/// The slots that are served, by the node that serves them.
+pub(super) fn by_owner(
+    table: &SlotTable,
+    slots: &BTreeSet<Slot>,
+) -> BTreeMap<NodeId, BTreeSet<Slot>> {
+    let mut by_owner: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for &slot in slots {
+        if let Some(row) = table.find_row(slot).filter(|row| row.is_complete) {
+            by_owner.entry(row.owner).or_default().insert(slot);
+        }
+    }
+    by_owner
 }

@@ -3,10 +3,9 @@
 //! Each slot is read from the node that serves it. A slot that changes owner meanwhile is read again,
 //! so rebalancing loses no service and repeats none.
 
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollcall_core::cluster::slots::{Slot, SlotTable};
+use rollcall_core::cluster::slots::Slot;
 use rollcall_core::gateway::Refusal;
 use rollcall_core::limits;
 use rollcall_core::meta::overrides::{EffectiveInstance, effective_instances, listed_instances};
@@ -14,6 +13,7 @@ use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::protocol::nacos::tools::instance_id;
 use rollcall_core::protocol::nacos::{Instance, ServiceSettings};
 use rollcall_core::query::PageCursor;
+use rollcall_core::query::names::{ByName, NameQuery};
 use rollcall_io::executor::rt;
 
 use crate::node::AdminNode;
@@ -22,29 +22,11 @@ use crate::peer_query::{CatalogPeerQuery, PageRequest, ScanFilter};
 use crate::peers::{ask, peer_queries};
 
 use super::context::{Context, core_failure, unavailable};
-use super::older;
-use super::pages::{self, ScanPage};
+use super::pages::{self, ScanPage, by_owner};
+use super::{directory, older};
 
 peer_queries! {
     Page(request: PageRequest) -> bincode(ScanPage) = Catalog(CatalogPeerQuery::Page(request));
-}
-
-/// A service, ordered by namespace, group and name.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct ByName(pub(super) DataInfoId);
-
-impl Ord for ByName {
-    fn cmp(&self, other: &Self) -> Ordering {
-        let [one, other] =
-            [&self.0, &other.0].map(|it| (it.instance_id(), it.group(), it.data_id()));
-        one.cmp(&other)
-    }
-}
-
-impl PartialOrd for ByName {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
 }
 
 /// A pass over the services that have publishers.
@@ -207,17 +189,6 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F
     }
 }
 
-/// The slots that are served, by the node that serves them.
-fn by_owner(table: &SlotTable, slots: &BTreeSet<Slot>) -> BTreeMap<NodeId, BTreeSet<Slot>> {
-    let mut by_owner: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    for &slot in slots {
-        if let Some(row) = table.find_row(slot).filter(|row| row.is_complete) {
-            by_owner.entry(row.owner).or_default().insert(slot);
-        }
-    }
-    by_owner
-}
-
 fn silent(node: &dyn AdminNode, peer: NodeId) -> Refusal {
     let nodes = node.cluster().map(|it| it.nodes).unwrap_or_default();
     let name = nodes.iter().find(|it| it.id == peer).map(|it| &*it.name);
@@ -258,6 +229,16 @@ pub(super) async fn service_ids(
     namespace: Option<&str>,
     is_wanted: &dyn Fn(&DataInfoId) -> bool,
 ) -> Result<BTreeMap<ByName, ()>, Refusal> {
+    if let Some(namespace) = namespace
+        && let Some(found) = directory::first_names(
+            context.node,
+            NameQuery::new(instance_id(namespace), None),
+            created(context.node),
+        )
+        .await
+    {
+        return wanted(context, found.names.into_keys(), is_wanted).await;
+    }
     let filter = in_namespace(namespace);
     let scan = Scan {
         context,
@@ -270,6 +251,22 @@ pub(super) async fn service_ids(
     for id in created(context.node) {
         if filter.matches(&id) && is_wanted(&id) {
             ids.insert(ByName(id), ());
+        }
+        context.pace().await?;
+    }
+    Ok(ids)
+}
+
+/// Filters names in slices.
+pub(super) async fn wanted(
+    context: &Context<'_>,
+    names: impl Iterator<Item = ByName>,
+    is_wanted: &dyn Fn(&DataInfoId) -> bool,
+) -> Result<BTreeMap<ByName, ()>, Refusal> {
+    let mut ids = BTreeMap::new();
+    for name in names {
+        if is_wanted(&name.0) {
+            ids.insert(name, ());
         }
         context.pace().await?;
     }

@@ -7,17 +7,22 @@ use rollcall_base::runtime::messages::catalog::{
     InstanceSearch, ServiceSearch, ToolError, ToolErrorCode,
 };
 use rollcall_core::gateway::{Refusal, RefusalKind};
+use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::tools::services::ServiceView;
 use rollcall_core::protocol::nacos::tools::targets::TargetGroup;
-use rollcall_core::protocol::nacos::tools::{NamePattern, ToolApi, grouped_name, namespace_name};
+use rollcall_core::protocol::nacos::tools::{
+    NamePattern, ToolApi, grouped_name, instance_id, namespace_name,
+};
 use rollcall_core::protocol::nacos::{Instance, ServiceSettings, service_info};
+use rollcall_core::query::names::{ByName, NameQuery, ServiceContent};
 use serde_json::{Value, json};
 
 use crate::peer_query::ScanFilter;
 
 use super::context::{Context, Pieces};
-use super::scan::{self, ByName, Scan};
+use super::directory;
+use super::scan::{self, Scan};
 
 /// One page of the catalog.
 pub(super) async fn page(context: &Context<'_>, search: &ServiceSearch) -> Result<Pieces, Refusal> {
@@ -56,7 +61,30 @@ async fn select(
     };
     let namespace = Some(search.namespace.as_str());
     // As in Nacos, a request for the instances also gets the empty services.
-    if !search.skips_empty || search.has_instances {
+    let has_empty = !search.skips_empty || search.has_instances;
+    let mut query = NameQuery::new(instance_id(&search.namespace), None);
+    let mut created = Vec::new();
+    match (has_empty, context.request.visibility.is_isolated) {
+        (true, _) => created = scan::created(context.node),
+        (false, false) => query.content = ServiceContent::Instance,
+        (false, true) => query.content = ServiceContent::NacosInstance,
+    }
+    // Only a permission for every name covers the name `*`.
+    let wants_all = search.group.is_blank()
+        && search.name.is_blank()
+        && is_wanted(&DataInfoId::new("*", &query.instance_id, "*"));
+    if wants_all {
+        query.names_max = search.page.end();
+    }
+    if let Some(found) = directory::first_names(context.node, query, created).await {
+        let ids = scan::wanted(context, found.names.into_keys(), &is_wanted).await?;
+        let page = search.page.of(ids.keys()).map(|id| id.0.clone());
+        return Ok((
+            if wants_all { found.count } else { ids.len() },
+            page.collect(),
+        ));
+    }
+    if has_empty {
         let ids = scan::service_ids(context, namespace, &is_wanted).await?;
         let page = search.page.of(ids.keys()).map(|id| id.0.clone());
         return Ok((ids.len(), page.collect()));
@@ -164,6 +192,30 @@ pub(super) async fn targets(
     namespace: Option<&str>,
     name: Option<&str>,
 ) -> Result<Pieces, Refusal> {
+    let reduce = async |id: &DataInfoId, instances: Vec<Instance>| {
+        context
+            .rows(instances.iter().map(|it| TargetGroup::new(id, it)))
+            .await
+    };
+    if let Some(namespace) = namespace
+        && let Some(found) = directory::first_names(
+            context.node,
+            NameQuery::new(instance_id(namespace), None),
+            Vec::new(),
+        )
+        .await
+    {
+        let is_wanted = |id: &DataInfoId| {
+            name.is_none_or(|it| it == id.data_id()) && context.sees_addresses(id)
+        };
+        let ids = scan::wanted(context, found.names.into_keys(), &is_wanted).await?;
+        if ids.len() <= limits::CATALOG_LOOKUPS_MAX {
+            let ids = Vec::from_iter(ids.into_keys().map(|it| it.0));
+            return context
+                .list(scan::reduce_each(context, &ids, reduce).await?)
+                .await;
+        }
+    }
     let scan = Scan {
         context,
         filter: ScanFilter {
@@ -172,10 +224,7 @@ pub(super) async fn targets(
         },
         is_wanted: &|id| context.sees_addresses(id),
         has_instances: true,
-        reduce: async |id: &DataInfoId, instances: Vec<Instance>| {
-            let groups = instances.iter().map(|it| TargetGroup::new(id, it));
-            context.rows(groups).await
-        },
+        reduce,
     };
     context.list(scan.run().await?.into_values()).await
 }

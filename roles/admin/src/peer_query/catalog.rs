@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use rollcall_core::cluster::slots::Slot;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::PageCursor;
+use rollcall_core::query::names::NameQuery;
 use serde::{Deserialize, Serialize};
 
 /// What a node asks another one.
@@ -18,6 +19,8 @@ pub enum CatalogPeerQuery {
     Subscribers(DataInfoId),
     /// The number of its clients of each kind.
     Clients,
+    /// One page of the sorted names of the services that it owns.
+    Names(NameQuery),
 }
 
 /// Selects a page of the services that have publishers.

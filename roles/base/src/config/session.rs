@@ -50,6 +50,9 @@ pub struct SessionConfig {
     /// The minimum time between two pushes of one service.
     #[serde(rename = "push_floor_ms", serialize_with = "as_millis")]
     pub push_floor: Duration,
+    /// The minimum time between two pushes of a long list.
+    #[serde(rename = "push_pacing_ms", serialize_with = "as_millis")]
+    pub push_pacing: Duration,
     /// The maximum size of one service's list in a push.
     pub list_bytes_max: u32,
 }
@@ -105,6 +108,12 @@ impl SessionConfig {
             grace: settings.millis(section, "grace_ms", Duration::from_secs(15), 0..=600_000),
             published_bytes_max: settings.number(section, "published_bytes_max", 0, 0..=1 << 50),
             push_floor: settings.millis(section, "push_floor_ms", Duration::ZERO, 0..=60_000),
+            push_pacing: settings.millis(
+                section,
+                "push_pacing_ms",
+                limits::PUSH_PACING,
+                0..=60_000,
+            ),
             list_bytes_max: settings.number(
                 section,
                 "list_bytes_max",

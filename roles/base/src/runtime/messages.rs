@@ -18,7 +18,7 @@ use rollcall_core::gateway::probes::ClusterPorts;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Grant, Refusal};
 use rollcall_core::history::HistoryFilter;
-use rollcall_core::meta::config::ConfigCommand;
+use rollcall_core::meta::config::{ConfigCommand, ConfigKey, ConfigStore};
 use rollcall_core::meta::overrides::{EffectiveInstance, Ending, OverrideChange};
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeCore, NodeId};
@@ -119,6 +119,8 @@ pub enum ToCore {
     Apply(Ticket, MetaCommand),
     /// Replace the admin settings.
     Replace(Box<MetaState>),
+    /// Serve these configuration entries, after a write of these keys or of any.
+    Configs(Ticket, Arc<ConfigStore>, Option<Arc<[ConfigKey]>>),
     /// Install a new slot table and peer list.
     Topology(Arc<ClusterTopology>),
     /// Execute a one-time admin command.
@@ -163,8 +165,8 @@ pub struct ForwardedRequest {
 /// A client request that a core cannot serve alone.
 #[derive(Debug)]
 pub enum ControlRequest {
-    /// List the names of all services in this service's group, across the cluster.
-    Services(DataInfoId),
+    /// List at least this many names of the services in this service's group, across the cluster.
+    Services(DataInfoId, usize),
     /// Answer a Nacos tool or Prometheus.
     Catalog(Box<catalog::CatalogRequest>),
     /// Resolve DNS names to services, across the cluster.
@@ -192,8 +194,8 @@ pub enum ControlRequest {
 /// The response to the [`ControlRequest`] variant of the same name.
 #[derive(Debug)]
 pub enum ControlResponse {
-    /// Service names in sorted order, and whether each has publishers or was only created.
-    Services(Vec<(String, bool)>),
+    /// The first names, and the number of all.
+    Services(GroupNames),
     /// The JSON of the answer, or why there is none.
     Catalog(Result<catalog::CatalogBody, catalog::ToolError>),
     /// One result for each name in the request.
@@ -216,6 +218,15 @@ pub enum ControlResponse {
     Instances(Result<Vec<EffectiveInstance>, Refusal>),
     /// The JSON of the entries, or why there is none.
     History(Result<String, String>),
+}
+
+/// The first services of a group.
+#[derive(Debug)]
+pub struct GroupNames {
+    /// The number of all its services.
+    pub count: usize,
+    /// The sorted names, and whether each service has publishers or was only created.
+    pub names: Vec<(String, bool)>,
 }
 
 /// A change of a stored value by a caller that is an operator, or may publish the service.

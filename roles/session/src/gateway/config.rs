@@ -1,12 +1,13 @@
 //! Reads, searches and writes of configuration entries, from any core. Each checks the guard.
 //!
-//! Reads use this core's replica, so they need no leader. The control executor carries out writes.
+//! Reads use this node's replica, so they need no leader. The control executor carries out writes.
 
 mod listeners;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::sync::Arc;
 
+use rollcall_base::runtime::config_feed::ConfigFeed;
 use rollcall_base::runtime::messages::{ControlRequest, ControlResponse};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::config::{self, ConfigOutcome, ConfigSearch};
@@ -23,13 +24,31 @@ use super::control::no_response;
 use listeners::ListenerDriver;
 
 /// The configuration entries as one core serves them.
-#[derive(Default)]
 pub(super) struct ServedConfigs {
-    /// Shares its memory with the session's settings, which tasks cannot reach.
-    store: RefCell<ConfigStore>,
+    feed: Arc<ConfigFeed>,
+    /// The version that this core has seen last.
+    store: RefCell<Arc<ConfigStore>>,
     listeners: ListenerDriver,
     /// The content of the writes that wait or run.
     write_bytes: Cell<usize>,
+}
+
+impl ServedConfigs {
+    pub(super) fn new(feed: Arc<ConfigFeed>) -> Self {
+        Self {
+            feed,
+            store: RefCell::default(),
+            listeners: ListenerDriver::default(),
+            write_bytes: Cell::default(),
+        }
+    }
+
+    fn current(&self) -> Ref<'_, Arc<ConfigStore>> {
+        if let Some(store) = self.feed.take() {
+            self.store.replace(store);
+        }
+        self.store.borrow()
+    }
 }
 
 /// One page of the entries that a search found.
@@ -64,17 +83,20 @@ impl Drop for ReservedBytes<'_> {
 
 impl Gateway {
     /// A stable view of all entries. The caller must check the guard before it reveals one.
-    pub(crate) fn configs(&self) -> ConfigStore {
-        self.configs.store.borrow().clone()
+    pub(crate) fn configs(&self) -> Arc<ConfigStore> {
+        Arc::clone(&self.configs.current())
     }
 
     /// Installs the entries after a write of the keys `written`, or after a snapshot if that is
     /// `None`, and notifies their listeners.
-    pub fn set_configs(&self, store: &ConfigStore, written: Option<&[ConfigKey]>) {
-        self.configs.store.replace(store.clone());
+    pub fn set_configs(&self, store: Arc<ConfigStore>, written: Option<&[ConfigKey]>) {
+        self.configs
+            .feed
+            .on_received(self.configs.listeners.is_used());
+        self.configs.store.replace(Arc::clone(&store));
         self.update_listeners(|table| match written {
-            Some(keys) => keys.iter().for_each(|key| table.on_change(key, store)),
-            None => table.on_replaced(store),
+            Some(keys) => keys.iter().for_each(|key| table.on_change(key, &store)),
+            None => table.on_replaced(&store),
         });
     }
 
@@ -102,7 +124,7 @@ impl Gateway {
         grant: &ConfigGrant,
         name: &ConfigName,
     ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
-        let store = self.configs.store.borrow();
+        let store = self.configs.current();
         if !store.is_used() {
             return config::key_of(name).map(|_| None);
         }

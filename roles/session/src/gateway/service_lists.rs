@@ -1,4 +1,4 @@
-//! The listings that scan every service of the cluster: the names in a group, and the Nacos catalog.
+//! The listings of the services of the cluster: the names in a group, and the Nacos catalog.
 //!
 //! Clients ask for names often, so equal requests share a scan. A request never joins one that has
 //! begun, which could miss the client's last registration.
@@ -12,7 +12,7 @@ use futures_channel::oneshot;
 use rollcall_base::runtime::messages::catalog::{
     CatalogBody, CatalogQuery, CatalogRequest, ToolError,
 };
-use rollcall_base::runtime::messages::{ControlRequest, ControlResponse};
+use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, GroupNames};
 use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind, check_service};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
@@ -25,13 +25,15 @@ use super::Gateway;
 use super::control::no_response;
 use super::permit::RequestQueue;
 
-/// Each name, and whether its service has publishers.
-type ScanResult = Result<Rc<[(String, bool)]>, Refusal>;
+type ScanResult = Result<Rc<GroupNames>, Refusal>;
+
+/// How many names a request needs, and where they go.
+type WaitingList = (usize, oneshot::Sender<ScanResult>);
 
 /// The requests that wait for a scan.
 pub(super) struct ServiceScans {
     /// For each group that has a scanning task.
-    by_group: RefCell<BTreeMap<DataInfoId, Vec<oneshot::Sender<ScanResult>>>>,
+    by_group: RefCell<BTreeMap<DataInfoId, Vec<WaitingList>>>,
     /// Apart from the other queries, so that tools do not hold up clients.
     of_catalog: Rc<RequestQueue>,
 }
@@ -91,28 +93,38 @@ impl Gateway {
     }
 
     /// The sorted names of a group's services that the caller may see: those with publishers, and for
-    /// a Nacos client also those that were created.
+    /// a Nacos client also those that were created. Returns their number, and at least the first `needed`.
     pub(crate) async fn list_services(
         self: &Rc<Self>,
         caller: &Caller,
         group: &NacosService,
-    ) -> Result<Vec<String>, Refusal> {
+        needed: usize,
+    ) -> Result<(usize, Vec<String>), Refusal> {
         let group = group.id();
         check_service(&group)?;
         self.authorize_listing(caller)?;
-        let scanned = self.join_next_scan(caller.peer.ip(), &group)?;
-        let names = scanned.await.map_err(|_| no_response())??;
         let is_nacos = matches!(caller.protocol, Protocol::NacosGrpc | Protocol::NacosHttp);
-        let visible = names.iter().filter(|(name, has_publishers)| {
-            (*has_publishers || is_nacos) && self.is_visible(caller, &group, name)
-        });
-        Ok(visible.map(|(name, _)| name.clone()).collect())
+        // Only a permission for every name covers the name `*`.
+        let sees_all = is_nacos && self.is_visible(caller, &group, "*");
+        let needed = if sees_all { needed } else { usize::MAX };
+        let scanned = self.join_next_scan(caller.peer.ip(), &group, needed)?;
+        let found = scanned.await.map_err(|_| no_response())??;
+        let visible = found
+            .names
+            .iter()
+            .take(needed)
+            .filter(|(name, has_publishers)| {
+                (*has_publishers || is_nacos) && self.is_visible(caller, &group, name)
+            });
+        let names = Vec::from_iter(visible.map(|(name, _)| name.clone()));
+        Ok((if sees_all { found.count } else { names.len() }, names))
     }
 
     fn join_next_scan(
         self: &Rc<Self>,
         client: IpAddr,
         group: &DataInfoId,
+        needed: usize,
     ) -> Result<oneshot::Receiver<ScanResult>, Refusal> {
         let mut scans = self.service_scans.by_group.borrow_mut();
         let has_task = scans.contains_key(group);
@@ -122,7 +134,7 @@ impl Gateway {
             return Err(Refusal::new(RefusalKind::Busy, message));
         }
         let (sender, receiver) = oneshot::channel();
-        waiting.push(sender);
+        waiting.push((needed, sender));
         drop(scans);
         if !has_task {
             rt::spawn(Rc::clone(self).scan_group(client, group.clone()));
@@ -136,13 +148,14 @@ impl Gateway {
         while scans.borrow().get(&group).is_some_and(|it| !it.is_empty()) {
             let permit = self.control.read_permit(client).await;
             let waiting = scans.borrow_mut().insert(group.clone(), Vec::new());
-            let request = ControlRequest::Services(group.clone());
+            let needed = waiting.iter().flatten().map(|(needed, _)| *needed).max();
+            let request = ControlRequest::Services(group.clone(), needed.unwrap_or_default());
             let names = match async { self.control.exchange(permit?, request).await }.await {
                 Ok(ControlResponse::Services(names)) => Ok(Rc::from(names)),
                 Ok(_) => Err(no_response()),
                 Err(refusal) => Err(refusal),
             };
-            for sender in waiting.into_iter().flatten() {
+            for (_, sender) in waiting.into_iter().flatten() {
                 // The client may have disconnected.
                 let _ = sender.send(names.clone());
             }

@@ -36,11 +36,12 @@ impl ListWatcher {
     }
 
     /// Subscribes under the connection's name, and waits until that is accepted.
-    pub(crate) async fn follow(&self, grant: &Grant) -> Result<(), Refusal> {
+    pub(crate) async fn follow(&self, grant: &Grant, is_long_poll: bool) -> Result<(), Refusal> {
         let name = RegisterId::new(self.gateway.table().name_of(self.id));
-        let accepted = self
-            .gateway
-            .call(|table, call| table.watch(self.id, grant, name, call));
+        let accepted = self.gateway.call(|table, call| match is_long_poll {
+            true => table.long_poll(self.id, grant, name, call),
+            false => table.watch(self.id, grant, name, call),
+        });
         accepted.await.map(drop)
     }
 

@@ -103,10 +103,13 @@ impl ListResponder {
         let json_weight = accepted.weight(&[reply::JSON]).unwrap_or(0);
         let is_stream = accepted.weight(&[EVENT_STREAM]) >= Some(json_weight.max(1));
         let after = query.after()?;
-        if !is_stream && (after.is_some() || headers.contains_key(IF_NONE_MATCH)) {
+        let has_list = !is_stream && (after.is_some() || headers.contains_key(IF_NONE_MATCH));
+        if has_list {
             self.gateway.refuse_if_moving()?;
         }
-        let subscription = RequestSubscription::open(&self.gateway, grant, Endpoints::of(request));
+        let is_long_poll = has_list && !query.wait()?.is_zero();
+        let subscription =
+            RequestSubscription::open(&self.gateway, grant, Endpoints::of(request), is_long_poll);
         let subscription = subscription.await?;
         if is_stream {
             return self.stream(subscription, headers).await;

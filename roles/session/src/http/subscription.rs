@@ -51,6 +51,7 @@ impl RequestSubscription {
         gateway: &Rc<Gateway>,
         grant: &Grant,
         endpoints: Endpoints,
+        is_long_poll: bool,
     ) -> Result<Self, HttpError> {
         let latest = Rc::new(LatestList::default());
         let watcher = ListWatcher::new(
@@ -60,7 +61,10 @@ impl RequestSubscription {
             Rc::clone(&latest) as _,
         );
         let watcher = watcher.map_err(unavailable)?;
-        watcher.follow(grant).await.map_err(unavailable)?;
+        watcher
+            .follow(grant, is_long_poll)
+            .await
+            .map_err(unavailable)?;
         Ok(Self { watcher, latest })
     }
 

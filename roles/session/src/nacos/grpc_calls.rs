@@ -140,9 +140,10 @@ impl Nacos {
                 })
             }
             Call::List { group, page } => {
-                let names = self.gateway.list_services(&caller, &group).await;
-                names.map(|names| NacosResponse::Listed {
-                    count: names.len(),
+                let needed = page.number.saturating_mul(page.size);
+                let names = self.gateway.list_services(&caller, &group, needed).await;
+                names.map(|(count, names)| NacosResponse::Listed {
+                    count,
                     names: page.slice(&names).to_vec(),
                 })
             }

@@ -29,9 +29,12 @@ impl Nacos {
         if api == ToolApi::V2 {
             page = page.at_most(V2_PAGE_SIZE_MAX);
         }
-        let names = self.gateway.list_services(request.caller, &group).await?;
+        let (count, names) = self
+            .gateway
+            .list_services(request.caller, &group, page.end())
+            .await?;
         let field = request.call.field_name("doms", "services");
-        let body = json!({"count": names.len(), field: page.of(&names).collect::<Vec<_>>()});
+        let body = json!({"count": count, field: page.of(&names).collect::<Vec<_>>()});
         Ok(NacosHttpResult::json(body.to_string()))
     }
 

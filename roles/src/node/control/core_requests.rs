@@ -15,8 +15,8 @@ impl Control {
         request: ControlRequest,
     ) -> Option<ControlResponse> {
         Some(match request {
-            ControlRequest::Services(of) => {
-                ControlResponse::Services(admin::catalog::group_names(self as _, of).await?)
+            ControlRequest::Services(of, needed) => {
+                ControlResponse::Services(admin::catalog::group_names(self as _, of, needed).await?)
             }
             ControlRequest::Catalog(request) => {
                 ControlResponse::Catalog(admin::catalog::answer(&*self, &request).await)

@@ -26,7 +26,13 @@ impl Worker {
                     .engine
                     .enqueue(session::Event::MetaState(state));
                 self.on_stored_change(None);
-                self.on_config_change(None);
+            }
+            ToCore::Configs(ticket, store, written) => {
+                self.frontends
+                    .apis
+                    .gateway
+                    .set_configs(store, written.as_deref());
+                self.reply_done(ticket, 0);
             }
             ToCore::Topology(topology) => {
                 self.on_topology(&topology);
@@ -84,13 +90,10 @@ impl Worker {
             _ => 0,
         };
         let affected = self.handler.engine.session().count_affected_by(&command) + awaited;
-        let (stored, configs) = (command.value_id().cloned(), command.config_keys());
+        let stored = command.value_id().cloned();
         self.handler.engine.enqueue(session::Event::Meta(command));
         if stored.is_some() {
             self.on_stored_change(stored.as_ref());
-        }
-        if !configs.is_empty() {
-            self.on_config_change(Some(&configs));
         }
         self.reply_done(ticket, affected);
     }

@@ -9,7 +9,6 @@ use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::Revocation;
 use rollcall_core::meta::MetaState;
 use rollcall_core::meta::centers::Center;
-use rollcall_core::meta::config::ConfigKey;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::session::Event;
 use rollcall_io::mesh::MeshAddress;
@@ -77,13 +76,6 @@ impl Worker {
     pub(super) fn load_nacos_settings(&mut self) {
         let settings = self.handler.engine.session().settings();
         self.frontends.apis.nacos.on_settings(settings);
-    }
-
-    /// Serves the configuration entries after a write of the keys `written`, or of any if it is
-    /// `None`.
-    pub(super) fn on_config_change(&mut self, written: Option<&[ConfigKey]>) {
-        let store = self.handler.engine.session().settings().configs();
-        self.frontends.apis.gateway.set_configs(store, written);
     }
 
     /// Loads the access keys at startup, when nothing is registered under earlier ones.

@@ -34,6 +34,7 @@ impl Worker {
             let now = handler.engine.now().monotonic;
             return QueryResult::Busiest(handler.engine.data().busiest(now, name_filter));
         }
+        handler.engine.data_mut().index_for(query);
         if let Some(answer) = handler.engine.data().answer(query) {
             return answer;
         }
@@ -66,6 +67,7 @@ impl Worker {
         self.frontends.bolt.report_traffic(&mut stats);
         self.frontends.apis.nacos.add_traffic_stats(&mut stats);
         self.frontends.apis.gateway.add_config_stats(&mut stats);
+        stats.memory_connections += self.frontends.apis.gateway.memory_bytes() as u64;
         stats.nacos_refused = self.frontends.apis.gateway.refused();
         if let Some(dns) = &self.frontends.dns {
             dns.add_stats(&mut stats);

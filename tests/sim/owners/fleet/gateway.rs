@@ -478,8 +478,8 @@ impl ClusterWorld {
                 .extract_if(.., |it| it.connect_id().is_gateway()),
         );
         let endings = std::mem::take(&mut output.ended_overrides);
-        for (number, version) in std::mem::take(&mut output.barriers) {
-            self.gateway(node, core).table.on_barrier(number, version);
+        for (number, result) in std::mem::take(&mut output.barriers) {
+            self.gateway(node, core).table.on_barrier(number, result);
         }
         endings.iter().for_each(|it| self.check_ending(it));
         for effect in effects {

@@ -48,6 +48,11 @@ impl NacosPage {
         Self { size, ..self }
     }
 
+    /// The number of items up to the end of this page.
+    pub fn end(self) -> usize {
+        self.number.saturating_mul(self.size)
+    }
+
     /// The items on this page.
     pub fn of<T>(self, items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
         let skipped = (self.number - 1).saturating_mul(self.size);

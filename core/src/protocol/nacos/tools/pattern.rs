@@ -35,6 +35,11 @@ impl NamePattern {
         Self(tokens)
     }
 
+    /// Whether it has nothing to look for.
+    pub fn is_blank(&self) -> bool {
+        !self.0.is_empty() && self.0.iter().all(|it| *it == Token::AnyText)
+    }
+
     /// Whether the name matches.
     pub fn matches(&self, name: &str) -> bool {
         let (mut tokens, mut rest) = (&self.0[..], name.chars());

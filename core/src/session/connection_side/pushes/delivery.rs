@@ -124,8 +124,8 @@ impl PushScheduler {
         }
         group.failures = 0;
         group.retry_at = Instant::default();
-        let newest = self.topics[group.topic.position()].version;
-        if newest.is_some_and(|newest| group.due_push(newest).is_some()) {
+        let released = self.topics[group.topic.position()].released;
+        if group.due_push(released).is_some() {
             self.enqueue(push.group);
         }
     }

@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use crate::limits;
 use crate::machine::Instant;
 use crate::model::version::DatumVersion;
 use crate::query::topic::TopicKey;
@@ -16,9 +17,15 @@ pub(super) struct PushTopic {
     pub(in crate::session) key: TopicKey,
     /// The latest version received. `None` until the first body arrives.
     pub(super) version: Option<DatumVersion>,
-    /// The body of that version, held only while a push needs it.
+    /// Subscribers below this version are due a push.
+    pub(super) released: DatumVersion,
+    /// The body of the latest version, held only while a push needs it.
     pub(super) body: Option<Rc<SharedBody>>,
     pub(super) crc: Option<u32>,
+    /// The home core may hold later versions back.
+    pub(super) is_paced: bool,
+    /// When it was last known to hold none back.
+    pub(super) current_at: Option<Instant>,
     pub(super) changed_at: Instant,
     pub(super) groups: Vec<GroupIndex>,
     /// The number of unacknowledged pushes.
@@ -50,8 +57,11 @@ impl PushTopic {
         Self {
             key,
             version: None,
+            released: DatumVersion::UNKNOWN,
             body: None,
             crc: None,
+            is_paced: false,
+            current_at: None,
             changed_at: Instant::default(),
             groups: Vec::new(),
             in_flight: 0,
@@ -67,6 +77,11 @@ impl PushTopic {
 
     pub(super) fn body_len(&self) -> usize {
         self.body.as_ref().map_or(0, |body| body.len())
+    }
+
+    pub(super) fn may_be_outdated(&mut self, now: Instant) -> bool {
+        self.is_paced
+            && now.since(*self.current_at.get_or_insert(now)) >= limits::PACED_BODY_AGE_MAX
     }
 
     pub(super) fn is_fanning_out(&self) -> bool {

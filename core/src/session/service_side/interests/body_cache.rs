@@ -45,13 +45,27 @@ impl BodyCache {
         // Bounded by `evict` at the end of the turn.
         self.order
             .push_back((service.clone(), projection.clone(), body.version));
-        let replaced = bodies.insert(projection.clone(), body);
-        self.bytes -= replaced.map_or(0, |body| body.len());
+        match bodies.get_mut(projection) {
+            Some(previous) => {
+                self.bytes -= previous.len();
+                *previous = CachedBody {
+                    pace: previous.pace.take(),
+                    ..body
+                };
+            }
+            None => drop(bodies.insert(projection.clone(), body)),
+        }
+    }
+
+    /// Counts the growth of a service's encoded publishers. They are evicted with its last body.
+    pub(super) fn resize(&mut self, before: usize, after: usize) {
+        self.bytes = self.bytes - before + after;
     }
 
     /// Forgets the bodies of a service that is no longer watched.
     pub(super) fn on_dropped(&mut self, service: &WatchedService) {
         self.bytes -= service.bodies.values().map(CachedBody::len).sum::<usize>();
+        self.bytes -= service.entries.as_ref().map_or(0, |it| it.bytes());
     }
 
     #[inline]
@@ -71,6 +85,9 @@ impl BodyCache {
                 self.bytes -= body.len();
                 body.bytes = None;
                 watched.remove_if_unused(&projection);
+                if watched.bodies.values().all(|it| it.bytes.is_none()) {
+                    self.bytes -= watched.drop_entries();
+                }
             }
         }
     }

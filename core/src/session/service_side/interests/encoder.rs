@@ -7,15 +7,19 @@ use crate::meta::overrides::ServiceOverrides;
 use crate::meta::{MetaState, time_scale};
 use crate::model::names::DataInfoId;
 use crate::model::publisher::{Publisher, Zone};
-use crate::protocol::instance_text::available;
+use crate::model::version::DatumVersion;
+use crate::protocol::instance_text::{Health, available};
 use crate::protocol::json;
 use crate::protocol::list_size::{Encoding, ListScale};
-use crate::protocol::nacos::{ServiceSettings, Visibility, service_info};
+use crate::protocol::nacos::service_info::{HostEntry, HostList};
+use crate::protocol::nacos::{ServiceSettings, Visibility};
 use crate::protocol::sofa::received_data;
 use crate::query::topic::Projection;
 use crate::session::options::SessionOptions;
 use crate::session::service_side::overrides::HomeOverrides;
+use crate::stats::Stats;
 
+use super::entries::{Entry, Form, ListEntries, Slice, Unfinished};
 use super::view::DatumView;
 
 /// Everything besides the publishers that decides the content of lists.
@@ -51,7 +55,13 @@ impl<'a> ListEncoder<'a> {
     ///
     /// A JSON or Nacos list above the limit is not built, and its body has no bytes at all. Owners
     /// refuse such a list, but may have stored it under a higher limit.
-    pub(super) fn encode(&self, view: &DatumView, projection: &Projection) -> Vec<u8> {
+    pub(super) fn encode(
+        &self,
+        view: &DatumView,
+        projection: &Projection,
+        entries: &mut Option<Box<ListEntries>>,
+        stats: &mut Stats,
+    ) -> Result<Vec<u8>, Unfinished> {
         let zones = match projection {
             Projection::Zone(zone) | Projection::Compressed(Some(zone), _) => view
                 .publishers
@@ -60,70 +70,230 @@ impl<'a> ListEncoder<'a> {
             Projection::Empty | Projection::Config => &[],
             _ => view.publishers.zones(),
         };
+        let is_edited = self.is_edited(view);
         let encoding = match projection {
             Projection::Json => Encoding::Json,
             Projection::Instances(_) => Encoding::Nacos,
-            _ if self.overrides.is_none() && !view.has_unavailable() => {
-                return encode_zones(zones, self.visibility);
-            }
-            _ => Encoding::Bolt,
+            _ if is_edited && !zones.is_empty() => Encoding::Bolt,
+            _ => return Ok(encode_zones(zones, self.visibility)),
         };
-        let listed = self.listed(view, zones, projection, encoding);
-        let publishers = listed.iter().map(Arc::as_ref);
-        let (service, version) = (self.service, view.version);
-        match projection {
-            _ if encoding == Encoding::Bolt => {
-                let zones = listed.chunk_by(|one, other| one.zone == other.zone);
-                let zones = zones.map(|zone| (&*zone[0].zone, zone.iter().map(|it| &it.boxes)));
-                received_data::encode_body(zones)
-            }
-            _ if !self.fits(encoding, &listed) => Vec::new(),
-            Projection::Instances(filter) => {
-                let (threshold, visibility) = (self.protect_threshold(), self.visibility);
-                let time = time_scale::current(self.meta).ref_time(version);
-                service_info::encode(service, filter, threshold, visibility, time, publishers)
-            }
-            _ => json::encode(service, version, publishers),
-        }
+        let is_listed = |entry: &&Entry| {
+            let publisher = &entry.published.publisher;
+            (zones.len() == view.publishers.zones().len()
+                || zones.iter().any(|it| *it.name() == publisher.zone))
+                && self
+                    .visibility
+                    .is_visible(&publisher.register_id, encoding == Encoding::Nacos)
+        };
+        entries.get_or_insert_default().encode(
+            &view.publishers,
+            self.overrides,
+            |entries, slice| {
+                let mut forms =
+                    self.overridden(entries.iter().filter(is_listed), encoding, slice)?;
+                // Nacos lists have fields for the state of an instance.
+                if is_edited && encoding != Encoding::Nacos {
+                    let threshold = match projection {
+                        Projection::Center(_) => 0.0,
+                        _ => self.protect_threshold(),
+                    };
+                    forms = available_forms(&forms, threshold, slice)?;
+                }
+                if encoding == Encoding::Bolt {
+                    let zones =
+                        forms.chunk_by(|one, other| one.publisher.zone == other.publisher.zone);
+                    let zones = zones.map(|zone| {
+                        (
+                            &*zone[0].publisher.zone,
+                            zone.iter().map(|it| &it.publisher.boxes),
+                        )
+                    });
+                    return Ok(received_data::encode_body(zones));
+                }
+                if !self.fits(&forms, encoding, slice)? {
+                    return Ok(Vec::new());
+                }
+                self.encode_json(
+                    &forms,
+                    view.version,
+                    projection,
+                    slice,
+                    &mut stats.instances_encoded,
+                )
+            },
+        )
     }
 
-    /// The publishers that the consumers of a projection get, in the order of their zones.
-    fn listed(
+    /// Whether consumers get other texts than those that were published.
+    pub(super) fn is_edited(&self, view: &DatumView) -> bool {
+        self.overrides.is_some() || view.has_unavailable()
+    }
+
+    fn encode_json(
         &self,
-        view: &DatumView,
-        zones: &[Zone],
+        forms: &[&Form],
+        version: DatumVersion,
         projection: &Projection,
+        slice: &Slice,
+        encoded: &mut u64,
+    ) -> Result<Vec<u8>, Unfinished> {
+        let mut count = |publisher: &Publisher| *encoded += publisher.boxes.count() as u64;
+        let Projection::Instances(filter) = projection else {
+            let parts = forms.iter().map(|it| {
+                slice.derive(&it.json, &it.publisher, |it| {
+                    count(it);
+                    json::encode_providers(it)
+                })
+            });
+            let parts: Vec<_> = parts.collect::<Result<_, _>>()?;
+            return Ok(json::assemble(
+                self.service,
+                version,
+                parts.iter().map(|it| &***it),
+            ));
+        };
+        let hosts = forms.iter().map(|it| {
+            slice.derive(&it.hosts, &it.publisher, |it| {
+                count(it);
+                HostEntry::all_of(it, self.service, self.visibility)
+            })
+        });
+        let hosts: Vec<_> = hosts.collect::<Result<_, _>>()?;
+        let list = HostList::select(
+            hosts.into_iter().flatten(),
+            filter,
+            self.protect_threshold(),
+        );
+        Ok(list.encode(
+            self.service,
+            time_scale::current(self.meta).ref_time(version),
+        ))
+    }
+
+    /// The publishers with their overrides applied.
+    fn overridden<'e>(
+        &self,
+        entries: impl Iterator<Item = &'e Entry> + Clone,
         encoding: Encoding,
-    ) -> Vec<Arc<Publisher>> {
-        let is_nacos = encoding == Encoding::Nacos;
-        let publishers = zones.iter().flat_map(Zone::iter);
-        let visible = publishers.filter(|it| self.visibility.is_visible(&it.register_id, is_nacos));
-        let mut listed: Vec<_> = visible.cloned().collect();
+        slice: &Slice,
+    ) -> Result<Vec<&'e Form>, Unfinished> {
         if let Some(overrides) = self.overrides {
             // Owners reserve room for the metadata of an override once. If repeated addresses
             // multiply it beyond the limit, the states and weights still apply.
-            let edited = overrides.apply(&listed, true, self.bytes_max);
-            let edited = edited.filter(|it| self.fits(encoding, it));
-            let edited = edited.or_else(|| overrides.apply(&listed, false, usize::MAX));
-            listed = edited.unwrap_or(listed);
+            if let Some(forms) =
+                edited_forms(entries.clone(), overrides, true, self.bytes_max, slice)?
+                && self.fits(&forms, encoding, slice)?
+            {
+                return Ok(forms);
+            }
+            if let Some(forms) = edited_forms(entries.clone(), overrides, false, usize::MAX, slice)?
+            {
+                return Ok(forms);
+            }
         }
-        match projection {
-            // Nacos lists have fields for the state of an instance.
-            Projection::Instances(_) => listed,
-            _ if self.overrides.is_none() && !view.has_unavailable() => listed,
-            Projection::Center(_) => available(listed, 0.0),
-            _ => available(listed, self.protect_threshold()),
-        }
+        Ok(entries.map(|it| &*it.published).collect())
     }
 
-    fn fits(&self, encoding: Encoding, publishers: &[Arc<Publisher>]) -> bool {
-        let publishers = publishers.iter().map(Arc::as_ref);
-        ListScale::new(self.service).fits(encoding, publishers, self.bytes_max)
+    fn fits(&self, forms: &[&Form], encoding: Encoding, slice: &Slice) -> Result<bool, Unfinished> {
+        let scale = ListScale::new(self.service);
+        let room = scale.room(self.bytes_max);
+        if forms
+            .iter()
+            .map(|it| scale.estimate(&it.publisher))
+            .sum::<usize>()
+            <= room
+        {
+            return Ok(true);
+        }
+        let measure = |it: &Publisher| scale.encoded(encoding, it);
+        let sizes = forms.iter().map(|it| match encoding {
+            Encoding::Bolt => Ok(measure(&it.publisher)),
+            Encoding::Json => slice.derive(&it.json_size, &it.publisher, measure).copied(),
+            Encoding::Nacos => slice
+                .derive(&it.hosts_size, &it.publisher, measure)
+                .copied(),
+        });
+        Ok(sizes.sum::<Result<usize, _>>()? <= room)
     }
 
     fn protect_threshold(&self) -> f64 {
         ServiceSettings::load(self.service, self.meta).protect_threshold
     }
+}
+
+/// Applies overrides. Returns `None` as soon as the texts have grown by more than `growth_max`.
+fn edited_forms<'e>(
+    entries: impl Iterator<Item = &'e Entry>,
+    overrides: &ServiceOverrides,
+    includes_metadata: bool,
+    growth_max: usize,
+    slice: &Slice,
+) -> Result<Option<Vec<&'e Form>>, Unfinished> {
+    let (mut forms, mut growth) = (Vec::new(), 0);
+    for Entry {
+        published,
+        overridden,
+        ..
+    } in entries
+    {
+        let Some(overridden) = overridden else {
+            forms.push(&**published);
+            continue;
+        };
+        let (cell, publisher) = (
+            &overridden.forms[usize::from(includes_metadata)],
+            &published.publisher,
+        );
+        let apply = |_: &Publisher| {
+            overrides
+                .apply(
+                    std::slice::from_ref(publisher),
+                    includes_metadata,
+                    growth_max,
+                )?
+                .pop()
+                .map(Form::new)
+        };
+        let Some(form) = slice.derive(cell, publisher, apply)? else {
+            return Ok(None);
+        };
+        growth += form
+            .publisher
+            .pushed_bytes()
+            .saturating_sub(publisher.pushed_bytes());
+        if growth > growth_max {
+            return Ok(None);
+        }
+        forms.push(form);
+    }
+    Ok(Some(forms))
+}
+
+/// Leaves out the instances that must get no calls.
+fn available_forms<'e>(
+    forms: &[&'e Form],
+    threshold: f64,
+    slice: &Slice,
+) -> Result<Vec<&'e Form>, Unfinished> {
+    let health = forms
+        .iter()
+        .map(|it| slice.derive(&it.health, &it.publisher, Health::of).copied());
+    let is_protected =
+        threshold > 0.0 && health.sum::<Result<Health, _>>()?.is_protected(threshold);
+    let edit = |it: &Publisher| Some(Box::new(Form::new(Arc::new(available(it, is_protected)?))));
+    let mut remaining = Vec::with_capacity(forms.len());
+    for &form in forms {
+        match slice.derive(
+            &form.available[usize::from(is_protected)],
+            &form.publisher,
+            edit,
+        )? {
+            None => remaining.push(form),
+            Some(edited) if edited.publisher.boxes.is_empty() => {}
+            Some(edited) => remaining.push(edited),
+        }
+    }
+    Ok(remaining)
 }
 
 /// The `data` map of a push.
@@ -136,3 +306,6 @@ fn encode_zones(zones: &[Zone], visibility: Visibility) -> Vec<u8> {
     });
     received_data::encode_body(zones)
 }
+
+#[cfg(test)]
+mod tests;

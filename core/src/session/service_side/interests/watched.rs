@@ -10,9 +10,10 @@ use crate::machine::Instant;
 use crate::meta::MetaState;
 use crate::model::names::CoreId;
 use crate::model::version::DatumVersion;
-use crate::protocol::sofa::packed;
 use crate::query::topic::Projection;
 
+use super::entries::ListEntries;
+use super::pace::Pace;
 use super::ref_times::{Hold, RefTimes, is_nacos};
 use super::view::DatumView;
 
@@ -24,6 +25,8 @@ pub(super) struct WatchedService {
     pub(super) overlay: Option<Box<DatumView>>,
     pub(super) interested: BTreeMap<Projection, BTreeSet<CoreId>>,
     pub(super) bodies: BTreeMap<Projection, CachedBody>,
+    /// The publishers as they were last encoded.
+    pub(super) entries: Option<Box<ListEntries>>,
     /// The cores that wait for a first body, or for one that they dropped.
     pub(super) waiting: BTreeSet<(Projection, CoreId)>,
     pub(super) is_changed: bool,
@@ -47,6 +50,8 @@ pub(super) struct CachedBody {
     pub(super) bytes: Option<Bytes>,
     /// The size before compression.
     pub(super) uncompressed_bytes: usize,
+    /// `None` for a short list.
+    pub(super) pace: Option<Box<Pace>>,
 }
 
 impl WatchedService {
@@ -73,22 +78,9 @@ impl WatchedService {
         Some(until)
     }
 
-    /// Builds a body, and returns it with its size before compression. A compressed body reuses the
-    /// cached uncompressed one of the same version.
-    pub(super) fn build_body(
-        &self,
-        projection: &Projection,
-        version: DatumVersion,
-        encode: impl FnOnce() -> Bytes,
-    ) -> (Bytes, usize) {
-        let Some((uncompressed, compression)) = projection.uncompressed() else {
-            let bytes = encode();
-            return (bytes.clone(), bytes.len());
-        };
-        let existing = self.bodies.get(&uncompressed);
-        let bytes = existing.and_then(|body| body.bytes_of(version));
-        let bytes = bytes.unwrap_or_else(encode);
-        (packed::compress(bytes.clone(), compression), bytes.len())
+    /// Drops the encoded publishers, and returns their size.
+    pub(super) fn drop_entries(&mut self) -> usize {
+        self.entries.take().map_or(0, |it| it.bytes())
     }
 
     /// Removes the entry of a projection that has neither subscribers nor a cached body.
@@ -107,6 +99,7 @@ impl WatchedService {
             overlay: None,
             interested: BTreeMap::new(),
             bodies: BTreeMap::new(),
+            entries: None,
             waiting: BTreeSet::new(),
             is_changed: false,
             merges_until: None,
@@ -124,7 +117,13 @@ impl CachedBody {
             version,
             bytes: Some(bytes),
             uncompressed_bytes,
+            pace: None,
         }
+    }
+
+    /// The version that was last pushed to all subscribers.
+    pub(super) fn released(&self) -> DatumVersion {
+        self.pace.as_ref().map_or(self.version, |it| it.released)
     }
 
     /// The body, if it has this version and was not evicted.

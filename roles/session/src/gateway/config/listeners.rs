@@ -35,6 +35,10 @@ pub(super) struct ListenerDriver {
 }
 
 impl ListenerDriver {
+    pub(super) fn is_used(&self) -> bool {
+        self.table.borrow().listen_count() > 0
+    }
+
     /// Sends the connection's notifications that are due, as far as it has room.
     fn send_due(&self, connection: &GrpcClient, now: Instant) {
         let id = ListenerId::Stream(connection.id);
@@ -133,8 +137,7 @@ impl Gateway {
         caller: &Caller,
         listened: &[ListenedConfig],
     ) -> Result<ListenRequest, Refusal> {
-        let (guard, store) = (self.guard.borrow(), self.configs.store.borrow());
-        let request = ListenRequest::new(caller, listened, &guard, &store)?;
+        let request = self.listen_request(caller, listened)?;
         if let Some(refusal) = &request.partial_refusal {
             self.refuse(caller.protocol, caller.peer, refusal);
         }
@@ -165,11 +168,23 @@ impl Gateway {
         {
             return Err(refusal);
         }
+        self.listen_request(caller, listened)
+    }
+
+    fn listen_request(
+        &self,
+        caller: &Caller,
+        listened: &[ListenedConfig],
+    ) -> Result<ListenRequest, Refusal> {
+        let keys = listened
+            .iter()
+            .filter_map(|it| ListenKey::of(&it.name).ok());
+        self.configs.feed.listen(keys.map(|it| it.key));
         ListenRequest::new(
             caller,
             listened,
             &self.guard.borrow(),
-            &self.configs.store.borrow(),
+            &self.configs.current(),
         )
     }
 

@@ -1,0 +1,240 @@
+//! The services of a shard that have publishers, sorted by name and counted by slot.
+//!
+//! The first listing creates it. A change only marks its service, and the next listing looks at the marked ones.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::Bound;
+
+use slab::Slab;
+
+use crate::cluster::slots::{Slot, SlotCount};
+use crate::limits;
+use crate::model::names::DataInfoId;
+use crate::protocol::nacos::Visibility;
+use crate::protocol::nacos::instance::InstanceText;
+use crate::query::names::{ByName, NamePage, NameQuery, ServiceContent};
+
+use super::datum::Datum;
+
+/// A namespace, or a group in it.
+type Scope = (String, Option<String>);
+
+#[derive(Debug, Default)]
+pub(super) struct Directory {
+    /// `None` on a standalone node.
+    slots: Option<SlotCount>,
+    names: BTreeMap<ByName, ServiceContent>,
+    counts: BTreeMap<Scope, BTreeMap<(Option<Slot>, ServiceContent), usize>>,
+    /// The indexes of the changed datums, each once.
+    changed: Vec<usize>,
+    is_changed: Vec<bool>,
+    /// The updates in a row that have not caught up.
+    rounds: usize,
+}
+
+impl Directory {
+    /// Creates a directory in which the first `datums` indexes are marked.
+    pub(super) fn new(slots: Option<SlotCount>, datums: usize) -> Self {
+        Self {
+            slots,
+            changed: (0..datums).collect(),
+            is_changed: vec![true; datums],
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn mark(&mut self, index: usize) {
+        self.is_changed
+            .resize(self.is_changed.len().max(index + 1), false);
+        if !std::mem::replace(&mut self.is_changed[index], true) {
+            self.changed.push(index);
+        }
+    }
+
+    /// Looks at a slice of the changed datums. The slices grow, so that they overtake any rate of changes.
+    pub(super) fn update(&mut self, datums: &Slab<(DataInfoId, Datum)>) {
+        for _ in 0..limits::QUERY_SCAN_ENTRIES_MAX / 64 * (32 + self.rounds) {
+            let Some(index) = self.changed.pop() else {
+                self.rounds = 0;
+                return;
+            };
+            self.is_changed[index] = false;
+            if let Some((id, datum)) = datums.get(index) {
+                self.set(id, content_of(datum));
+            }
+        }
+        self.rounds += 1;
+    }
+
+    pub(super) fn set(&mut self, id: &DataInfoId, content: Option<ServiceContent>) {
+        let previous = match content {
+            Some(content) => self.names.insert(ByName(id.clone()), content),
+            None => self.names.remove(&ByName(id.clone())),
+        };
+        if previous == content {
+            return;
+        }
+        let slot = self.slot_of(id);
+        for group in [None, Some(id.group().to_owned())] {
+            let scope = (id.instance_id().to_owned(), group);
+            let counts = self.counts.entry(scope.clone()).or_default();
+            if let Some(content) = content {
+                *counts.entry((slot, content)).or_default() += 1;
+            }
+            if let Some(Entry::Occupied(mut count)) = previous.map(|it| counts.entry((slot, it))) {
+                *count.get_mut() -= 1;
+                if *count.get() == 0 {
+                    count.remove();
+                }
+            }
+            if counts.is_empty() {
+                self.counts.remove(&scope);
+            }
+        }
+    }
+
+    /// Returns `None` unless the directory is up to date.
+    pub(super) fn page(&self, query: &NameQuery) -> Option<NamePage> {
+        if !self.changed.is_empty() {
+            return None;
+        }
+        let selects = |slot: Option<Slot>, content| {
+            content >= query.content
+                && query
+                    .slots
+                    .as_ref()
+                    .zip(slot)
+                    .is_none_or(|(slots, slot)| slots.contains(&slot))
+        };
+        let counts = self
+            .counts
+            .get(&(query.instance_id.clone(), query.group.clone()))
+            .into_iter()
+            .flatten();
+        let count: usize = counts
+            .filter(|((slot, content), _)| selects(*slot, *content))
+            .map(|(_, count)| count)
+            .sum();
+        let is_counted = |id: &&DataInfoId| {
+            self.names
+                .get(&ByName((*id).clone()))
+                .is_some_and(|&it| selects(self.slot_of(id), it))
+        };
+        let mut page = NamePage {
+            count: count.saturating_sub(query.uncounted.iter().filter(is_counted).count()),
+            ..NamePage::default()
+        };
+        // An empty group would stand for the default one.
+        let first = ByName(DataInfoId::new(
+            "",
+            &query.instance_id,
+            query.group.as_deref().unwrap_or("\0"),
+        ));
+        let start = query
+            .after
+            .as_ref()
+            .map_or(Bound::Included(&first), Bound::Excluded);
+        let names = self
+            .names
+            .range((start, Bound::Unbounded))
+            .take_while(|(name, _)| query.covers(&name.0));
+        for (visited, (name, &content)) in names.enumerate() {
+            if selects(self.slot_of(&name.0), content) {
+                page.names.push(name.clone());
+            }
+            if page.names.len() >= query.names_max || visited >= limits::QUERY_SCAN_ENTRIES_MAX {
+                page.end = Some(name.clone());
+                break;
+            }
+        }
+        Some(page)
+    }
+
+    fn slot_of(&self, id: &DataInfoId) -> Option<Slot> {
+        self.slots.map(|it| it.slot_of(id.ring_hash()))
+    }
+}
+
+fn content_of(datum: &Datum) -> Option<ServiceContent> {
+    let isolated = Visibility {
+        is_isolated: true,
+        ..Visibility::default()
+    };
+    let mut found = (!datum.publishers().is_empty()).then_some(ServiceContent::Publisher)?;
+    for publisher in datum.publishers().iter() {
+        let content = if isolated.is_visible(&publisher.register_id, true) {
+            ServiceContent::NacosInstance
+        } else {
+            ServiceContent::Instance
+        };
+        let mut texts = publisher.boxes.texts().flatten();
+        if content > found && texts.any(|it| InstanceText::parse(&it.to_string_lossy()).is_some()) {
+            found = content;
+        }
+        if found == ServiceContent::NacosInstance {
+            break;
+        }
+    }
+    Some(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::names::mix;
+
+    #[test]
+    fn the_merged_pages_of_two_owners_have_every_selected_name_once() {
+        let slots = SlotCount::new(8);
+        let (mut directory, mut all) = (Directory::new(Some(slots), 0), BTreeMap::new());
+        for step in 0..3_000 {
+            let [name, namespace, group, content, ..] = mix(step).to_le_bytes().map(usize::from);
+            let id = DataInfoId::new(
+                &(name % 40).to_string(),
+                ["a", "b", "c"][namespace % 3],
+                ["", "A", "z"][group % 3],
+            );
+            let content = [
+                None,
+                Some(ServiceContent::Publisher),
+                Some(ServiceContent::NacosInstance),
+            ][content % 3];
+            directory.set(&id, content);
+            all.insert(ByName(id), content);
+        }
+
+        for (group, content) in [
+            (None, ServiceContent::Instance),
+            (Some("z"), ServiceContent::Publisher),
+        ] {
+            let mut query = NameQuery {
+                content,
+                names_max: 3,
+                ..NameQuery::new("b", group)
+            };
+            let expected = Vec::from_iter(
+                all.keys()
+                    .filter(|it| query.covers(&it.0) && all[it] >= Some(content))
+                    .cloned(),
+            );
+            query.uncounted = vec![expected[0].0.clone(), DataInfoId::new("absent", "b", "z")];
+            let mut found = Vec::new();
+            while found.is_empty() || query.after.is_some() {
+                let mut page = NamePage::default();
+                for owner in 0..2 {
+                    query.slots = Some(slots.slots().skip(owner).step_by(2).collect());
+                    page.merge(directory.page(&query).unwrap());
+                }
+                page.truncate(100);
+                assert_eq!(page.count, expected.len() - 1);
+                found.extend(page.names);
+                query.after = page.end;
+            }
+            assert_eq!(found, expected);
+        }
+
+        all.keys().for_each(|it| directory.set(&it.0, None));
+        assert!(directory.counts.is_empty());
+    }
+}
