@@ -77,28 +77,18 @@ fn a_stalled_reader_is_disconnected_and_its_publishers_get_a_grace_period(cores:
         &["value"],
     );
     observer.list_of(&["value"]);
-    slow.register_ok(&Registration::new("loud", "slow").subscribe("zone"));
-    slow.list();
     let address = slow.address();
 
-    // Push more than the socket buffers of both ends hold. The slow client never reads it.
+    // Push more than the socket buffers of both ends hold. The slow client never reads it. It subscribes last,
+    // because its timeout would otherwise run while the lists are published.
     let mut publisher = node.client();
     let large = "x".repeat(7 << 20);
-    for round in 1..=4 {
-        publish(
-            &mut publisher,
-            &Registration::new("loud", "p").version(round),
-            &[&large],
-        );
-        publish(
-            &mut publisher,
-            &Registration::new(&format!("loud {round}"), "p"),
-            &[&large],
-        );
-        slow.send(
-            &Registration::new(&format!("loud {round}"), &format!("slow {round}"))
-                .subscribe("zone"),
-        );
+    let services = [1, 2, 3, 4, 5].map(|number| format!("loud {number}"));
+    for service in &services {
+        publish(&mut publisher, &Registration::new(service, "p"), &[&large]);
+    }
+    for service in &services {
+        slow.send(&Registration::new(service, service).subscribe("zone"));
     }
     cpu::release();
     eventually("the stalled reader is disconnected", || {
