@@ -45,6 +45,7 @@ use crate::cluster::slots::SlotTable;
 use crate::machine::{Instant, Machine, Now};
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
+use crate::model::tombstones::Tombstones;
 use crate::model::version::DatumVersion;
 use crate::support::budget::MemoryBudget;
 use crate::support::tables::Seed;
@@ -52,7 +53,7 @@ use crate::support::tables::Seed;
 use capacity::ShardCapacity;
 use datum::Datum;
 pub use event::Event;
-use journal::replay::ReplayedService;
+use journal::replay::{RemovedPublisher, ReplayedService};
 use journal::{DiskOperation, DiskQueue, Journal};
 use replication::Replicator;
 use replication::cluster::ShardCluster;
@@ -163,6 +164,18 @@ impl Data {
     /// publishers are back, for a limited time.
     pub fn recover(&mut self, now: Instant, grace: Duration, replayed: Vec<ReplayedService>) {
         restart::restore(&mut self.state, now, grace, replayed);
+    }
+
+    /// Loads the replayed removals of a cluster node. It may have had the only tombstones, while another node still has
+    /// a half-open connection of the client.
+    pub fn recover_removals(&mut self, now: Instant, seed: Seed, removed: Vec<RemovedPublisher>) {
+        for it in removed {
+            let removals = self
+                .state
+                .replayed_removals
+                .get_or_insert_with(|| Box::new(Tombstones::new(seed)));
+            removals.insert(now, &it.data_info_id, &it.register_id, it.precedence);
+        }
     }
 
     /// Starts the restart grace period: clients can reach the shard. This is separate from
@@ -306,6 +319,9 @@ impl Machine for Data {
         let now = now.monotonic;
         state.empty_datums.drop_expired(now, &mut state.datums);
         state.tombstones.expire(now);
+        state
+            .replayed_removals
+            .take_if(|it| it.next_timeout() <= Some(now));
     }
 }
 

@@ -174,7 +174,7 @@ fn the_history_omits_the_changes_of_a_deposed_owner() {
 
 #[test]
 fn a_half_open_connection_revives_nothing_after_the_only_copy_is_killed() {
-    seeds_hold(&[38_179]);
+    seeds_hold(&[30_402, 38_179]);
 }
 
 #[test]

@@ -27,6 +27,9 @@ pub(super) struct ShardState {
     pub(super) recent_changes: RecentChanges,
     pub(super) outbox: SessionOutbox,
     pub(super) tombstones: Tombstones,
+    /// The publishers that were removed before the restart. Their clients may have started again at version one, so
+    /// they count only against the earlier claims in a resync.
+    pub(super) replayed_removals: Option<Box<Tombstones>>,
     pub(super) empty_datums: EmptyDatums,
     pub(super) protection: ListProtection,
     pub(super) retention: Retention,
@@ -46,6 +49,7 @@ impl ShardState {
             recent_changes: RecentChanges::default(),
             outbox: SessionOutbox::default(),
             tombstones: Tombstones::new(seed),
+            replayed_removals: None,
             empty_datums: EmptyDatums::default(),
             protection: ListProtection::default(),
             retention: Retention::default(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::data::Data;
-use rollcall_core::data::journal::replay::ReplayedService;
+use rollcall_core::data::journal::replay::{RemovedPublisher, ReplayedService};
 use rollcall_core::data::journal::{
     DiskOperation, DiskQueue, ExistingLog, Journal, JournalOptions,
 };
@@ -54,6 +54,7 @@ impl JournalDisk {
 pub(super) struct SavedJournals {
     shards: Vec<(SimDisk, ExistingLog)>,
     services: Vec<ReplayedService>,
+    removed: Vec<RemovedPublisher>,
     highest: Option<DatumVersion>,
     /// Whether some journal may lack what was pushed.
     is_incomplete: bool,
@@ -112,16 +113,19 @@ impl ClusterWorld {
         if node.is_multiple_of(2) {
             data.keep_versions_punctual();
         }
-        let is_here = |it: &mut ReplayedService| {
-            self.scenario
-                .slots
-                .slot_of(it.data_info_id.ring_hash())
-                .core(cores)
-                == core
-        };
-        let services = saved.services.extract_if(.., is_here).collect();
+        let is_here =
+            |id: &DataInfoId| self.scenario.slots.slot_of(id.ring_hash()).core(cores) == core;
+        let services = saved
+            .services
+            .extract_if(.., |it| is_here(&it.data_info_id))
+            .collect();
+        let removed = saved
+            .removed
+            .extract_if(.., |it| is_here(&it.data_info_id))
+            .collect();
         let now = self.now_at(node);
         data.recover(now.monotonic, limits::RESTART_GRACE, services);
+        data.recover_removals(now.monotonic, self.hash_seed, removed);
         (
             data,
             JournalDisk {
@@ -212,6 +216,7 @@ impl ClusterWorld {
         saved.is_incomplete |= found.former.has_gap || has_rebooted;
         saved.highest = saved.highest.max(Some(found.replayed.highest));
         saved.services.extend(found.replayed.services);
+        saved.removed.extend(found.replayed.removed);
         saved.shards.push((disk, found.former));
     }
 

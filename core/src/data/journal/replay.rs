@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use super::record::{PublisherRecord, Record, ServiceParts};
 use crate::model::names::{DataInfoId, Interner, RegisterId};
-use crate::model::publisher::Publisher;
+use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
 use crate::support::tables::{Seed, SeededMap};
 
@@ -37,6 +37,8 @@ pub struct Replay {
 pub struct Replayed {
     /// The services of this shard, including empty ones, sorted by id.
     pub services: Vec<ReplayedService>,
+    /// The removed publishers whose records show a version above the first, oldest removal first.
+    pub removed: Vec<RemovedPublisher>,
     /// The highest version of all records, including version limits and other shards' services. New
     /// versions must be above it.
     pub highest: DatumVersion,
@@ -57,6 +59,18 @@ pub struct ReplayedService {
     pub publishers: Vec<Arc<Publisher>>,
 }
 
+/// A publisher that the journal has both added and removed.
+#[derive(Debug)]
+pub struct RemovedPublisher {
+    /// The service.
+    pub data_info_id: DataInfoId,
+    pub(crate) register_id: RegisterId,
+    /// The highest precedence that it had.
+    pub(crate) precedence: Precedence,
+    /// The version of the service without it.
+    version: DatumVersion,
+}
+
 /// The publisher records of a few services.
 #[derive(Debug, Default)]
 struct ReplayBucket {
@@ -75,6 +89,8 @@ struct PublisherState {
     version: DatumVersion,
     /// `None` if the publisher was removed.
     publisher: Option<Arc<Publisher>>,
+    /// The highest precedence in its earlier records, unless that is a first version.
+    earlier: Option<Box<Precedence>>,
 }
 
 impl Replay {
@@ -112,6 +128,7 @@ impl Replay {
                         register_id: publisher.register_id().to_register_id(),
                         version: *version,
                         publisher: Some(publisher.to_publisher(names)),
+                        earlier: None,
                     });
                 }
             }
@@ -126,6 +143,7 @@ impl Replay {
                         register_id: register_id.to_register_id(),
                         version: *version,
                         publisher: None,
+                        earlier: None,
                     });
                 }
             }
@@ -156,8 +174,23 @@ impl Replay {
             publishers: Vec::new(),
         };
         let mut services: Vec<_> = self.services.into_iter().map(service).collect();
+        let mut removed = Vec::new();
         for mut bucket in self.buckets {
             bucket.compact();
+            removed.extend(
+                bucket
+                    .states
+                    .iter()
+                    .filter(|it| it.publisher.is_none())
+                    .filter_map(|it| {
+                        Some(RemovedPublisher {
+                            precedence: **it.earlier.as_ref()?,
+                            data_info_id: services[it.service].data_info_id.clone(),
+                            register_id: it.register_id.clone(),
+                            version: it.version,
+                        })
+                    }),
+            );
             for run in bucket
                 .states
                 .chunk_by_mut(|one, other| one.service == other.service)
@@ -168,8 +201,16 @@ impl Replay {
         }
         services.retain(|it| it.version != DatumVersion::UNKNOWN || !it.publishers.is_empty());
         services.sort_unstable_by(|one, other| one.data_info_id.cmp(&other.data_info_id));
+        removed.sort_unstable_by(|one, other| {
+            (one.version, &one.data_info_id, &one.register_id).cmp(&(
+                other.version,
+                &other.data_info_id,
+                &other.register_id,
+            ))
+        });
         Replayed {
             services,
+            removed,
             highest: self.highest,
             records: self.records,
             skipped_services,
@@ -227,8 +268,13 @@ impl ReplayBucket {
     /// still follow.
     fn compact(&mut self) {
         self.states.sort_by(PublisherState::newest_first);
-        self.states
-            .dedup_by(|older, newer| older.key() == newer.key());
+        self.states.dedup_by(|older, newer| {
+            let is_replaced = older.key() == newer.key();
+            if is_replaced {
+                newer.succeed(older);
+            }
+            is_replaced
+        });
         self.compacted_len = self.states.len();
     }
 }
@@ -236,6 +282,18 @@ impl ReplayBucket {
 impl PublisherState {
     fn key(&self) -> (usize, &RegisterId) {
         (self.service, &self.register_id)
+    }
+
+    fn succeed(&mut self, older: &Self) {
+        let own = older
+            .publisher
+            .as_ref()
+            .map(|it| it.precedence)
+            .filter(|it| it.version > 1);
+        if let Some(highest) = own.max(older.earlier.as_deref().copied()) {
+            let earlier = self.earlier.get_or_insert_with(|| Box::new(highest));
+            **earlier = highest.max(**earlier);
+        }
     }
 
     fn newest_first(&self, other: &Self) -> Ordering {

@@ -48,6 +48,20 @@ impl<'a> Reconciler<'a> {
                 self.apply_tombstone(now, &data_info_id, &register_id, tombstone);
             }
         }
+        for (service, claim) in &resync.claims {
+            let removals = self.writer.state.replayed_removals.as_ref();
+            let removed = removals.and_then(|it| it.find(service, &claim.register_id));
+            if let Some(removed) = removed.filter(|&it| is_successor(it, claim.precedence))
+                && !self.is_outdated(service, claim)
+            {
+                self.apply_tombstone(
+                    now,
+                    service,
+                    &claim.register_id,
+                    resync::floor_at(removed.version),
+                );
+            }
+        }
         let writer = &mut self.writer;
         let mut resent = BTreeSet::new();
         for (data_info_id, publisher) in resync.claims {
@@ -57,8 +71,9 @@ impl<'a> Reconciler<'a> {
                 continue;
             }
             let listed = datum.and_then(|datum| datum.find(&publisher.register_id));
-            if let Some(restored) = listed.filter(|it| is_restored_successor(it, &publisher))
-                && let Some(reports) = writer.topology.reports_mut(slot)
+            if let Some(restored) = listed.filter(|it| {
+                it.awaits_client() && is_successor(it.precedence, publisher.precedence)
+            }) && let Some(reports) = writer.topology.reports_mut(slot)
             {
                 reports
                     .displaced
@@ -284,10 +299,8 @@ impl<'a> Reconciler<'a> {
 
 /// Whether a publisher from the journal is a later version of a claim. A client that has started its
 /// versions again has a later timestamp.
-fn is_restored_successor(listed: &Publisher, claim: &Publisher) -> bool {
-    listed.awaits_client()
-        && listed.precedence.version > claim.precedence.version
-        && listed.precedence.timestamp >= claim.precedence.timestamp
+fn is_successor(restored: Precedence, claim: Precedence) -> bool {
+    restored.version > claim.version && restored.timestamp >= claim.timestamp
 }
 
 /// Whether the table lists the holder's session in the same incarnation.

@@ -111,6 +111,9 @@ impl EngineSetup {
         let services = recovered.replayed.services;
         let now = Clock::monotonic();
         data.recover(now, self.return_grace, services);
+        if self.session_options.is_cluster_node {
+            data.recover_removals(now, seed, recovered.replayed.removed);
+        }
         Ok(data)
     }
 
