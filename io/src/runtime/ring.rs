@@ -1,6 +1,6 @@
 //! The one io_uring of an executor, and the lanes through which transports and the journal share it.
 //!
-//! The top bits of an operation's user data name its lane. Whoever takes completions from the kernel sorts them into
+//! The top bits of an operation's user data name its lane. The lane that reads the completions sorts them into
 //! the queues of their lanes. Nothing is lost when a queue of the kernel is full.
 
 use std::cell::RefCell;
