@@ -32,4 +32,4 @@ pub use identity::{Caller, ConnectionIdentity, Principal, Protocol};
 pub use refusal::{Refusal, RefusalKind};
 pub use refusal_limiter::RefusalLimiter;
 pub use revocation::{KeyChange, Revocation};
-pub use throttle::{Attempt, GuessTarget, Throttle, Verdict};
+pub use throttle::{Attempt, EstablishedKeys, GuessTarget, Throttle, Verdict};

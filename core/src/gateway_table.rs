@@ -18,6 +18,7 @@ mod lists;
 mod liveness;
 mod polls;
 mod pushes;
+mod queries;
 mod queue;
 mod repeats;
 mod requests;
@@ -46,6 +47,7 @@ pub use effect::{CallResult, ConnectionChange, GatewayEffect, LeaseRoute, ListUp
 use leases::LeaseState;
 use lists::ListCalls;
 use liveness::NodeCondition;
+use queries::PendingLookup;
 use requests::Pending;
 use stored::StoredState;
 use writes::WriteCalls;
@@ -96,6 +98,7 @@ pub struct GatewayTable<H: GatewayHost> {
     barriers: Vec<Barrier>,
     writes: WriteCalls<H::Call>,
     lists: ListCalls<H::Call>,
+    lookups: SeededMap<u32, PendingLookup<H::Call>>,
     leases: LeaseState<H::Call>,
     stored: StoredState,
     condition: NodeCondition,
@@ -116,6 +119,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             barriers: Vec::new(),
             writes: WriteCalls::default(),
             lists: ListCalls::new(options.seed),
+            lookups: options.seed.map(),
             leases: LeaseState::new(now),
             stored: StoredState::default(),
             condition: NodeCondition::default(),

@@ -45,7 +45,7 @@ use connection_side::pushes::{PushAction, PushContent, PushSuffix};
 use connection_side::queries::TransportInfo;
 use connection_side::{ConnectionSide, HomeMessage, SubscriptionRequest};
 use context::SessionContext;
-use core_message::{CoreMessage, RequestOrigin, ToHome};
+use core_message::{Barrier, BarrierKind, BarrierResult, CoreMessage, RequestOrigin, ToHome};
 use request::{ClientRequest, RegistrationInfo};
 use service_side::{ServiceHandler, ServiceSide};
 
@@ -383,6 +383,28 @@ impl Session {
         }
     }
 
+    #[inline(never)]
+    fn on_barrier(&mut self, now: Now, barrier: Barrier, out: &mut Vec<Effect>) {
+        // These clients need an empty list or a new version, which a subscription gives them.
+        if let BarrierKind::Lookup(lookup) = &barrier.kind
+            && (self
+                .connection_side
+                .is_or_was_blocked(&self.context, lookup.peer, &lookup.app)
+                || self.service_side.expects_arrivals(now.monotonic))
+        {
+            return out.push(Effect::BarrierPassed(
+                barrier.number,
+                BarrierResult::LookedUp(None),
+            ));
+        }
+        self.send_to_home(
+            now,
+            self.home(&barrier.service),
+            ToHome::Barrier(barrier),
+            out,
+        );
+    }
+
     fn on_closed(
         &mut self,
         now: Now,
@@ -551,9 +573,7 @@ impl Machine for Session {
             Event::Cause(id, hint) => {
                 self.send_to_home(now, self.home(&id), ToHome::Cause(id, hint), out);
             }
-            Event::Barrier(it) => {
-                self.send_to_home(now, self.home(&it.service), ToHome::Barrier(it), out)
-            }
+            Event::Barrier(barrier) => self.on_barrier(now, barrier, out),
             Event::Writable(connect_id) => side.on_writable(connect_id),
             Event::Closed {
                 connect_id,

@@ -11,6 +11,7 @@ mod send_queue;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -51,6 +52,11 @@ pub trait GrpcService: 'static {
         local: SocketAddr,
         queue: Rc<GrpcSendQueue>,
     ) -> Rc<Self::Connection>;
+    /// Whether long pushes are compressed for the clients that accept gzip.
+    fn compresses_pushes(&self) -> bool {
+        false
+    }
+
     /// The client presented a certificate.
     fn on_certificate(&self, _connection: &Self::Connection, _certificate: &PeerCertificate) {}
     /// Takes a unary request. It must get one [`GrpcSendQueue::respond`], at once or later.
@@ -90,6 +96,8 @@ pub struct GrpcServer<S: GrpcService> {
     unsent_bytes_max: usize,
     /// Charges the messages to the budget of the core.
     account: BufferAccount,
+    /// The connections that wait for the compressor.
+    compressing: BTreeSet<ConnectId>,
 }
 
 struct GrpcClients<S: GrpcService> {
@@ -112,16 +120,20 @@ impl<S: GrpcService> GrpcServer<S> {
         admission: Arc<Admission>,
         service: Rc<S>,
     ) -> io::Result<Self> {
+        let memory = service
+            .compresses_pushes()
+            .then(GrpcMemory::with_compressor);
         Ok(Self {
             partial_bytes_max: settings.partial_bytes_max,
             unsent_bytes_max: settings.unsent_bytes_per_core_max,
             account: BufferAccount::open(),
+            compressing: BTreeSet::new(),
             net: Net::new(core, kind, listeners, wake_handle, admission, settings)?,
             clients: GrpcClients {
                 service,
                 open: Vec::new(),
                 flush_list: Rc::new(FlushList::new(wake_handle.clone())),
-                memory: Rc::default(),
+                memory: Rc::new(memory.unwrap_or_default()),
                 now: Instant::default(),
             },
         })
@@ -143,9 +155,18 @@ impl<S: GrpcService> GrpcServer<S> {
 
     /// Sends the queued messages, and closes the connections marked for closing.
     pub fn flush(&mut self) {
-        let now = self.clients.now;
         for id in self.clients.flush_list.take() {
-            self.with_client(id, |client, out| client.flush(now, out));
+            self.flush_client(id);
+        }
+        if self
+            .clients
+            .memory
+            .compressor()
+            .is_some_and(|mut it| it.advance())
+        {
+            for id in std::mem::take(&mut self.compressing) {
+                self.flush_client(id);
+            }
         }
         self.limit(BufferKind::Unsent);
         if self.charge() {
@@ -155,8 +176,23 @@ impl<S: GrpcService> GrpcServer<S> {
         self.net.flush();
     }
 
-    /// Ends calls that have timed out.
+    fn flush_client(&mut self, id: ConnectId) {
+        let now = self.clients.now;
+        self.with_client(id, |client, out| client.flush(now, out));
+        if self
+            .clients
+            .find(id)
+            .is_some_and(|it| it.http2.awaits_compression())
+        {
+            self.compressing.insert(id);
+        }
+    }
+
+    /// Ends calls that have timed out, and frees what a burst has left.
     pub fn expire_calls(&mut self, now: Instant) {
+        if let Some(mut compressor) = self.clients.memory.compressor() {
+            compressor.forget_finished();
+        }
         let mut late = Vec::new();
         for client in self.clients.open.iter_mut().flatten() {
             client.http2.shrink();
@@ -206,12 +242,19 @@ impl<S: GrpcService> GrpcServer<S> {
         let memory = &self.clients.memory;
         stats.queue_partial_bytes += memory.received_bytes() as u64;
         stats.queue_write_bytes += memory.unsent_bytes() as u64;
+        stats.memory_buffers += memory.compressor().map_or(0, |it| it.bytes()) as u64;
         stats.memory_buffers += (memory.received_bytes() + memory.unsent_bytes()) as u64;
     }
 
     /// See [`Net::prepare_sleep`].
     pub fn prepare_sleep(&mut self, now: Now, deadline: Option<Instant>) -> bool {
-        self.clients.flush_list.is_empty() && self.net.prepare_sleep(now, deadline)
+        self.clients.flush_list.is_empty()
+            && self
+                .clients
+                .memory
+                .compressor()
+                .is_none_or(|it| it.is_idle())
+            && self.net.prepare_sleep(now, deadline)
     }
 }
 

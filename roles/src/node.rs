@@ -397,6 +397,7 @@ impl CorePlan {
                 traced_clients: config.nacos.traced.0.clone().into(),
                 context_path: config.nacos.context_path.clone(),
                 check_names: config.nacos.check_names,
+                compress_pushes: config.nacos.compress_pushes,
                 probe_networks: config.nacos.probe_networks.0.clone(),
                 admin_port: ports.admin_port(),
                 is_admin_path: admin::is_nacos_admin_path,

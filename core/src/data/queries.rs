@@ -144,7 +144,8 @@ impl Data {
         stats.stored_publishers = state.stored.count as u64;
         stats.memory_publishers =
             (state.stored.record_bytes() + state.stored.list_entry_bytes()) as u64;
-        stats.memory_removals = state.tombstones.bytes() as u64;
+        let replayed = state.replayed_removals.as_ref().map_or(0, |it| it.bytes());
+        stats.memory_removals = (state.tombstones.bytes() + replayed) as u64;
         stats.removals_forgotten_early = state.tombstones.evicted_early();
         stats.memory_services = (state.datums.len() * memory::SERVICE_BYTES) as u64;
         stats.memory_buffers = state.journal.pending_bytes() as u64;

@@ -188,7 +188,15 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
         self.topology.mark_dirty(&data_info_id, Some(register_id));
         let history = &mut self.state.history;
         let cause = history.take_cause(now, HintKind::Update, &data_info_id, register_id);
-        let tombstone = self.state.tombstones.find(&data_info_id, register_id);
+        let mut tombstone = self.state.tombstones.find(&data_info_id, register_id);
+        if T::IS_CLUSTER
+            && !check_capacity
+            && let Some(removals) = &self.state.replayed_removals
+        {
+            let removed = removals.find(&data_info_id, register_id);
+            tombstone =
+                tombstone.max(removed.filter(|it| it.is_later_version_of(publisher.precedence)));
+        }
         let datum = self.state.datums.get_or_insert(&data_info_id);
         if check_capacity
             && let Err(bound) =

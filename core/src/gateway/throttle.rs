@@ -69,9 +69,33 @@ type ThrottleKey = (AddressKey, GuessTarget);
 #[derive(Debug, Default)]
 pub struct Throttle {
     failures: BTreeMap<ThrottleKey, Failures>,
-    /// The recent successes, and those before them. The older set is dropped when the newer one is
-    /// full.
-    established: [BTreeSet<ThrottleKey>; 2],
+    established: EstablishedKeys,
+}
+
+/// The keys that have authenticated from each address: the recent ones, and those before them. The older set is
+/// dropped when the newer one is full.
+///
+/// A core keeps a copy of its own, so that the requests of known clients take no shared lock.
+#[derive(Debug, Default)]
+pub struct EstablishedKeys([BTreeSet<ThrottleKey>; 2]);
+
+impl EstablishedKeys {
+    /// Whether an attempt is right, and exempt from delays.
+    pub fn admits(&self, address: IpAddr, attempt: &Attempt) -> bool {
+        let key = (AddressKey::exact(address), attempt.target);
+        attempt.wrong.is_none() && self.0.iter().any(|it| it.contains(&key))
+    }
+
+    /// Records an attempt whose verdict is [`Verdict::Right`].
+    pub fn insert(&mut self, address: IpAddr, attempt: &Attempt) {
+        let [recent, older] = &mut self.0;
+        if matches!(attempt.target, GuessTarget::Key(_))
+            && recent.insert((AddressKey::exact(address), attempt.target))
+            && recent.len() >= limits::AUTH_ESTABLISHED_MAX
+        {
+            *older = std::mem::take(recent);
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -109,10 +133,9 @@ impl Throttle {
         let network = has_network_limit.then_some((group, attempt.target));
         let network_wait = network.map_or(Duration::ZERO, |it| self.wait(now, it));
         let wait = self.wait(now, key).max(network_wait);
-        let is_established = || self.established.iter().any(|it| it.contains(&key));
         match attempt.wrong {
-            None if wait.is_zero() || is_established() => {
-                self.establish(key);
+            None if wait.is_zero() || self.established.admits(address, attempt) => {
+                self.established.insert(address, attempt);
                 Verdict::Right
             }
             Some(hash) if self.is_repeated(now, key, hash) => Verdict::Wrong(Duration::ZERO),
@@ -140,16 +163,6 @@ impl Throttle {
     fn is_repeated(&self, now: Instant, key: ThrottleKey, hash: [u8; 16]) -> bool {
         let failures = self.recent_failures(now, key);
         failures.is_some_and(|it| it.hashes.contains(&hash))
-    }
-
-    fn establish(&mut self, key: ThrottleKey) {
-        let [recent, older] = &mut self.established;
-        if matches!(key.1, GuessTarget::Key(_))
-            && recent.insert(key)
-            && recent.len() >= limits::AUTH_ESTABLISHED_MAX
-        {
-            *older = std::mem::take(recent);
-        }
     }
 
     /// Returns the delay before the next attempt.
@@ -279,7 +292,7 @@ mod tests {
         }
 
         assert_eq!(throttle.failures.len(), limits::AUTH_FAILURE_ENTRIES_MAX);
-        let established: usize = throttle.established.iter().map(BTreeSet::len).sum();
+        let established: usize = throttle.established.0.iter().map(BTreeSet::len).sum();
         assert!(established <= 2 * limits::AUTH_ESTABLISHED_MAX);
         let verdict = throttle.judge(NOW, REMOTE, &right(AdminToken));
         assert!(matches!(verdict, Verdict::Wait(_)));

@@ -79,20 +79,6 @@ impl<C> ListCalls<C> {
 }
 
 impl<H: GatewayHost> GatewayTable<H> {
-    /// Returns the current list of the grant's service.
-    pub fn query(&mut self, id: ConnectId, grant: &Grant, filter: InstanceFilter, call: H::Call) {
-        let number = self.next_number();
-        let name = RegisterId::new(&format!("{}?{number}", self.name_of(id)));
-        self.begin_list_call(
-            id,
-            grant,
-            name,
-            ListFormat::Instances(filter),
-            ListCallKind::Query,
-            call,
-        );
-    }
-
     /// Subscribes a gRPC client and returns the current list, even if an overlapping call unsubscribes.
     pub fn subscribe(
         &mut self,

@@ -46,8 +46,10 @@ impl<H: GatewayHost> GatewayTable<H> {
 
     /// Handles the result of a barrier. The driver passes those of a turn before its other effects.
     pub fn on_barrier(&mut self, number: u32, result: BarrierResult) {
-        let BarrierResult::Floor(version) = result else {
-            return self.ask_again(number);
+        let version = match result {
+            BarrierResult::Floor(version) => version,
+            BarrierResult::ListReady => return self.ask_again(number),
+            BarrierResult::LookedUp(list) => return self.on_looked_up(number, list),
         };
         if !self.set_floor(number, version)
             && let Some(Pending::Call(call, reply)) = self.pending.remove(&number)

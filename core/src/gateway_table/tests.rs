@@ -16,6 +16,7 @@ use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::model::version::DatumVersion;
 use crate::protocol::nacos::{Instance, InstanceFilter, service_info};
 use crate::session::SessionIdentity;
+use crate::session::core_message::BarrierResult;
 
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 7);
 
@@ -43,7 +44,7 @@ impl GatewayHost for Host {
 struct Node {
     table: GatewayTable<Host>,
     engine: Engine,
-    /// Barriers get no result, as if the owner were down.
+    /// Read barriers get no result, as if the owner were down.
     loses_barriers: bool,
 }
 
@@ -148,8 +149,10 @@ impl Node {
             self.engine.settle();
             self.engine.handle_due();
             let output = std::mem::take(&mut self.engine.output);
-            for (number, result) in output.barriers.into_iter().filter(|_| !self.loses_barriers) {
-                self.table.on_barrier(number, result);
+            for (number, result) in output.barriers {
+                if !self.loses_barriers || matches!(result, BarrierResult::LookedUp(_)) {
+                    self.table.on_barrier(number, result);
+                }
             }
             for effect in output.clients {
                 self.table.on_effect(effect, self.engine.session());
@@ -220,6 +223,27 @@ fn a_query_gets_no_push_and_a_poll_only_the_later_lists() {
         "set",
     );
     assert_eq!(node.run(100), ["push [y]", "set Done"]);
+}
+
+#[test]
+fn a_repeated_query_needs_no_subscription_until_the_list_changes() {
+    let mut node = Node::new();
+    let id = node.provider("x");
+    let query = |node: &mut Node, hosts| {
+        let before = node.engine.session().refresh_stats().responses_success;
+        node.table.mark_active(id);
+        node.table.query(id, &read("a"), all(), "query");
+        assert_eq!(node.run(5_000), [format!("query [{hosts}]")]);
+        node.engine.session().refresh_stats().responses_success - before
+    };
+
+    assert_ne!(query(&mut node, "x"), 0);
+    for _ in 0..limits::IDLE_INTEREST_TTL.as_secs() / 5 + 2 {
+        assert_eq!(query(&mut node, "x"), 0);
+    }
+    node.provider("y");
+    assert_ne!(query(&mut node, "xy"), 0);
+    assert_eq!(query(&mut node, "xy"), 0);
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! The registrations of gRPC clients. Each replaces all of the connection's instances of its service.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 use slab::Slab;
 
@@ -18,7 +17,7 @@ use super::{GatewayHost, GatewayTable, Reply};
 /// Upper bound for an encoded instance. With the names around it, it must fit in one journal record
 /// and in one frame between nodes.
 const INSTANCE_BYTES_MAX: usize = limits::JOURNAL_RECORD_BYTES_MAX - limits::FRAME_BYTES_MAX;
-/// Holds most encoded instances without growing.
+/// Holds most encoded instances without growing, apart from the text of their metadata.
 const INSTANCE_CAPACITY: usize = 128;
 
 /// An instance as it is published.
@@ -203,9 +202,9 @@ fn encode_batch(instances: &[Instance]) -> Result<BTreeMap<RegisterId, String>, 
 fn encode_instance(instance: &Instance) -> Result<String, Refusal> {
     check_name("ip", &instance.ip)?;
     check_name("clusterName", &instance.cluster)?;
-    let mut text = String::with_capacity(INSTANCE_CAPACITY);
+    let mut text = String::with_capacity(INSTANCE_CAPACITY + instance.metadata.text().len());
     // Writing to a string cannot fail.
-    let _ = write!(text, "{instance}");
+    let _ = instance.write_text(&mut text);
     if text.len() > INSTANCE_BYTES_MAX {
         let message = format!(
             "instance takes {} bytes when encoded: limit is {INSTANCE_BYTES_MAX}; reduce its metadata",

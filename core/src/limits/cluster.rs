@@ -69,9 +69,9 @@ pub const RESYNC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum bytes of slot snapshots in flight from one core to one node. About 250 publishers,
 /// because live changes queue behind them.
 pub const SLOT_SNAPSHOTS_IN_FLIGHT_BYTES: usize = 64 << 10;
-/// Rate of background slot snapshots from one core to each node. Publishers and subscribers barely
-/// notice it, and a joining node receives its share of 300,000 publishers within 40 s.
-pub const SLOT_SNAPSHOT_BYTES_PER_SECOND: u64 = 1 << 20;
+/// Rate of background slot snapshots from one core to each node. A higher rate shortens a join,
+/// and raises the latency of pushes meanwhile.
+pub const SLOT_SNAPSHOT_BYTES_PER_SECOND: u64 = 4 << 20;
 /// A slot snapshot that has not arrived after this long stops delaying the others.
 pub const SLOT_SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size charged for an empty slot snapshot. It counts as in flight, but is not paced.

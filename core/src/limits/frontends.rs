@@ -190,3 +190,14 @@ pub const HTTP_GROUPED_BYTES_MAX: usize = 8 << 20;
 pub const HTTP_SORTED_IDS_MAX: usize = 1 << 20;
 /// Maximum number of addresses in one HTTP request.
 pub const HTTP_ADDRESSES_MAX: usize = 1_000;
+/// Maximum number of queries of one core that wait for a cached list. Further ones subscribe, which needs credit.
+pub const LOOKUPS_MAX: usize = 4_096;
+/// A shorter list is pushed over gRPC without compression.
+pub const GRPC_COMPRESS_BYTES_MIN: usize = 16 << 10;
+/// Maximum total size of the lists that one core compresses for gRPC, or remembers having compressed. A list that
+/// does not fit beside the unfinished ones is pushed as it is.
+pub const GRPC_COMPRESS_BYTES_MAX: usize = 16 << 20;
+/// So is a list that would wait for more than this, because the responses to its clients wait with it.
+pub const GRPC_COMPRESS_AHEAD_BYTES_MAX: usize = 2 << 20;
+/// How much a core compresses in one turn.
+pub const GRPC_COMPRESS_SLICE_BYTES: usize = 128 << 10;

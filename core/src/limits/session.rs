@@ -106,7 +106,9 @@ pub const IDLE_INTEREST_TTL: Duration = Duration::from_secs(60);
 /// The same while the node's memory budget is full.
 pub const IDLE_INTEREST_TTL_WHEN_FULL: Duration = Duration::from_millis(500);
 /// Maximum number of such idle services per core. The one idle for longest is dropped first.
-pub const IDLE_INTERESTS_MAX: usize = 16 << 10;
+pub const IDLE_INTERESTS_MAX: usize = 64 << 10;
+/// That maximum on a node with little memory.
+pub const IDLE_INTERESTS_MIN: usize = 16 << 10;
 /// Interval at which a session sends digests of its publishers to their owners.
 pub const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of claims that a session adds to digests in one turn. The rest are compared the
@@ -135,7 +137,7 @@ pub const PACED_LIST_READS_MAX: usize = 16 << 10;
 pub const LIST_SLICE_BYTES: usize = 256 << 10;
 /// Maximum total size of the encoded push bodies that a home core caches for later subscribers, if
 /// memory allows. The oldest is evicted first, and the newest always stays.
-pub const BODY_CACHE_BYTES_MAX: usize = 64 << 20;
+pub const BODY_CACHE_BYTES_MAX: usize = 128 << 20;
 /// Maximum number of cached push bodies per home core.
 pub const BODY_CACHE_ENTRIES_MAX: usize = 100_000;
 /// Number of closed connections that may remain in a core's queue of parked requests before the

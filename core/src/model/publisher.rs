@@ -69,6 +69,12 @@ impl Precedence {
         claim.version < self.version
     }
 
+    /// Whether a publisher from the journal is a later version of a claim. A client that has started its
+    /// versions again has a later timestamp.
+    pub(crate) fn is_later_version_of(self, claim: Self) -> bool {
+        self.version > claim.version && self.timestamp >= claim.timestamp
+    }
+
     /// Returns the lowest removal that supersedes a claim with this precedence that arrives after
     /// it.
     pub fn lowest_superseding(self) -> Self {

@@ -15,6 +15,7 @@ mod connection;
 mod error;
 mod flood;
 mod frame;
+mod gzip;
 pub mod hpack;
 mod memory;
 mod message;
@@ -30,6 +31,7 @@ use bytes::Bytes;
 pub use connection::GrpcConnection;
 pub use error::{CallError, Http2Error, Http2ErrorCode};
 pub use frame::measure;
+pub use gzip::ListCompressor;
 pub use memory::{GrpcMemory, HeldBytes, eviction_order};
 
 /// Something that a client did.

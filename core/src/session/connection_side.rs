@@ -205,6 +205,17 @@ impl ConnectionSide {
         })
     }
 
+    /// Whether [`Self::apply_client_state`] would affect a subscription of this client.
+    pub(super) fn is_or_was_blocked(
+        &self,
+        context: &SessionContext,
+        peer: SocketAddr,
+        app: &Name,
+    ) -> bool {
+        !context.is_allowed(RegistrationSide::Subscriber, peer.ip(), app)
+            || self.unblocked.matches(peer, app)
+    }
+
     /// Adds or removes a subscriber or configurator, and returns the response.
     pub(super) fn on_subscription(
         &mut self,

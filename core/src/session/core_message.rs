@@ -12,7 +12,7 @@ use crate::gateway::Revocation;
 use crate::history::{Cause, CauseHint};
 use crate::model::clients::ClientSelector;
 use crate::model::closing::{CloseReason, SocketEndedBy};
-use crate::model::names::{ConnectId, DataInfoId, RegisterId};
+use crate::model::names::{ConnectId, DataInfoId, Name, RegisterId};
 use crate::model::publisher::{Precedence, Publisher};
 use crate::model::version::DatumVersion;
 
@@ -91,6 +91,8 @@ pub struct Barrier {
 pub enum BarrierKind {
     /// Its result is the lowest version that a read may return. There is none if the owner does not answer.
     Read(ListRead),
+    /// Its result is the list, if the home core has it encoded and knows that a read may return it.
+    Lookup(Box<ListLookup>),
     /// The owner has a change from another node, which this node is about to acknowledge.
     Write,
 }
@@ -104,13 +106,26 @@ pub struct ListRead {
     pub is_long_poll: bool,
 }
 
+/// A read without a subscription.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListLookup {
+    /// The form of the list.
+    pub projection: Projection,
+    /// The client's address.
+    pub peer: SocketAddr,
+    /// The client's application.
+    pub app: Name,
+}
+
 /// The home core's response to a barrier.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BarrierResult {
     /// The lowest version that a read may return.
     Floor(DatumVersion),
     /// That version of a long list has arrived. No push announces it, so the read must ask for it.
     ListReady,
+    /// The result of a lookup. Without a list, the client must subscribe to get one.
+    LookedUp(Option<Bytes>),
 }
 
 /// A message to the home core. A request holds credit of this pair of cores until it is answered.

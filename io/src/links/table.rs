@@ -89,9 +89,6 @@ pub struct LinkCounts {
 pub struct LinkTable {
     links: Mutex<ActiveLinks>,
     reconnects: AtomicU64,
-    sent_bytes: AtomicU64,
-    sent_messages: AtomicU64,
-    received_bytes: AtomicU64,
     unreadable: AtomicU64,
     overloads: AtomicU64,
     refused: [AtomicU64; LinkRefusalReason::ALL.len()],
@@ -104,12 +101,18 @@ struct ActiveLinks {
     up: BTreeMap<u64, Arc<LinkRecord>>,
     /// Each peer as of its latest link, which may have ended.
     peers: BTreeMap<NodeId, NodeIdentity>,
+    /// The traffic of the links that have ended.
+    ended: LinkCounts,
 }
 
 #[derive(Debug)]
 struct LinkRecord {
     info: LinkInfo,
     since: Instant,
+    /// Each link counts its own traffic, so that cores share no counter.
+    sent_bytes: AtomicU64,
+    sent_messages: AtomicU64,
+    received_bytes: AtomicU64,
     /// The encoded bytes that are not written yet.
     queue_bytes: AtomicUsize,
     /// The size of the peer messages that are not encoded yet.
@@ -182,15 +185,18 @@ impl LinkTable {
                 .zip(counts)
                 .collect()
         };
+        let links = self.lock();
+        let mut traffic = links.ended.clone();
+        for record in links.up.values() {
+            record.add_traffic(&mut traffic);
+        }
         LinkCounts {
             reconnects: self.reconnects.load(Ordering::Relaxed),
-            sent_bytes: self.sent_bytes.load(Ordering::Relaxed),
-            sent_messages: self.sent_messages.load(Ordering::Relaxed),
-            received_bytes: self.received_bytes.load(Ordering::Relaxed),
             unreadable: self.unreadable.load(Ordering::Relaxed),
             overloads: self.overloads.load(Ordering::Relaxed),
             refused: by_reason(&self.refused),
             refused_by_peer: by_reason(&self.refused_by_peer),
+            ..traffic
         }
     }
 
@@ -221,6 +227,9 @@ impl LinkTable {
             is_cut: AtomicBool::default(),
             info: LinkInfo { number, ..info },
             since: now,
+            sent_bytes: AtomicU64::new(0),
+            sent_messages: AtomicU64::new(0),
+            received_bytes: AtomicU64::new(0),
             received_at: AtomicU64::new(now.0),
             queue_bytes: AtomicUsize::new(0),
             backlog_bytes: AtomicUsize::new(0),
@@ -277,6 +286,12 @@ impl ActiveLinks {
 }
 
 impl LinkRecord {
+    fn add_traffic(&self, counts: &mut LinkCounts) {
+        counts.sent_bytes += self.sent_bytes.load(Ordering::Relaxed);
+        counts.sent_messages += self.sent_messages.load(Ordering::Relaxed);
+        counts.received_bytes += self.received_bytes.load(Ordering::Relaxed);
+    }
+
     fn is_direct(&self) -> bool {
         self.info.purpose != LinkPurpose::RELAY
             && !self.is_relayed.load(Ordering::Relaxed)
@@ -357,19 +372,19 @@ impl LinkTableEntry {
     }
 
     pub(super) fn count_sent(&self, bytes: usize) {
-        let sent = &self.table.sent_bytes;
+        let sent = &self.record.sent_bytes;
         sent.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     pub(super) fn count_sent_messages(&self, messages: u64) {
-        self.table
+        self.record
             .sent_messages
             .fetch_add(messages, Ordering::Relaxed);
     }
 
     pub(super) fn count_received(&self, bytes: usize, now: Instant) {
         self.record.received_at.store(now.0, Ordering::Relaxed);
-        let received = &self.table.received_bytes;
+        let received = &self.record.received_bytes;
         received.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
@@ -380,6 +395,8 @@ impl LinkTableEntry {
 
 impl Drop for LinkTableEntry {
     fn drop(&mut self) {
-        self.table.lock().up.remove(&self.number());
+        let mut links = self.table.lock();
+        links.up.remove(&self.number());
+        self.record.add_traffic(&mut links.ended);
     }
 }

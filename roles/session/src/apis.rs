@@ -42,6 +42,8 @@ pub struct ApiOptions {
     pub context_path: ContextPath,
     /// Whether Nacos registrations are checked as Nacos checks them.
     pub check_names: Option<bool>,
+    /// `[nacos] compress_pushes`.
+    pub compress_pushes: bool,
     /// The networks to which health probes are restricted.
     pub probe_networks: ProbeNetworks,
     /// The admin port. Admin requests that arrive on the clients' HTTP port are redirected to it.
@@ -102,6 +104,7 @@ impl ClientApis {
                 Rc::clone(&gateway),
                 options.traced_clients,
                 options.check_names,
+                options.compress_pushes,
             )),
             http: Rc::new(HttpApi::new(Rc::clone(&gateway))),
             gateway,

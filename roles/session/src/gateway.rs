@@ -31,7 +31,7 @@ use rollcall_base::runtime::change_trace::ChangeTracer;
 use rollcall_base::runtime::config_feed::ConfigFeed;
 use rollcall_base::runtime::messages::PollMessage;
 use rollcall_core::engine::{ClientEffect, Engine};
-use rollcall_core::gateway::Guard;
+use rollcall_core::gateway::{EstablishedKeys, Guard};
 use rollcall_core::gateway_table::{ConnectionChange, GatewayEffect, GatewayTable, TableOptions};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
@@ -88,6 +88,7 @@ pub struct Gateway {
     visibility: Visibility,
     access: AccessPolicy,
     guard: SharedGuard,
+    established: RefCell<EstablishedKeys>,
     /// Counts the changes of the access keys.
     keys_version: Cell<u64>,
     table: RefCell<Table>,
@@ -141,6 +142,7 @@ impl Gateway {
             visibility,
             guard: Rc::new(RefCell::new(guard)),
             access,
+            established: RefCell::default(),
             keys_version: Cell::default(),
             table: RefCell::new(Table::new(CoreClock::now(), outlets, options)),
             due_at: Cell::default(),
@@ -233,11 +235,11 @@ impl Gateway {
 
     /// Takes the results of barriers from the engine's output.
     pub fn take_barriers(&self, engine: &mut Engine<ChangeTracer>) {
-        self.update_at(engine.now(), |table| {
-            for (number, result) in engine.output.barriers.drain(..) {
-                table.on_barrier(number, result);
-            }
-        });
+        let now = engine.now();
+        // One at a time, so that each response counts against its connection's room for the next.
+        for (number, result) in engine.output.barriers.drain(..) {
+            self.update_at(now, |table| table.on_barrier(number, result));
+        }
     }
 
     /// Applies an effect of the session to a gateway connection.

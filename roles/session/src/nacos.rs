@@ -64,6 +64,8 @@ pub struct Nacos {
     checks_names: Cell<bool>,
     /// `[nacos] check_names`.
     configured_check: Option<bool>,
+    /// `[nacos] compress_pushes`.
+    compresses_pushes: bool,
     /// The switch `lightBeatEnabled`.
     is_light_beat_enabled: Cell<bool>,
     /// The other nodes, in cluster mode.
@@ -78,12 +80,14 @@ impl Nacos {
         gateway: Rc<Gateway>,
         traced_clients: Arc<[IpAddr]>,
         configured_check: Option<bool>,
+        compresses_pushes: bool,
     ) -> Self {
         Self {
             gateway,
             traced_clients,
             checks_names: Cell::default(),
             configured_check,
+            compresses_pushes,
             is_light_beat_enabled: Cell::new(true),
             peers: RefCell::default(),
             server: RefCell::default(),
@@ -237,6 +241,10 @@ impl Nacos {
 
 impl grpc::GrpcService for Nacos {
     type Connection = GrpcClient;
+
+    fn compresses_pushes(&self) -> bool {
+        self.compresses_pushes
+    }
 
     fn opened(
         &self,

@@ -1,9 +1,11 @@
 //! The protocol of Nacos 2 and 3 over one gRPC connection: overlapping calls, and one stream for pushes.
 
+use std::io::Read as _;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use flate2::bufread::GzDecoder;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use http::Uri;
@@ -178,6 +180,7 @@ impl GrpcLink {
         let head = http::Request::post(uri)
             .header("content-type", "application/grpc")
             .header("te", "trailers")
+            .header("grpc-accept-encoding", "gzip")
             .body(())?;
         let (head, sender) = self
             .sender
@@ -222,7 +225,7 @@ impl Messages {
                     )
                     .into());
                 } else if end <= self.buffer.len() {
-                    return Ok(self.buffer.split_to(end).freeze().slice(PREFIX_BYTES..));
+                    return unframed(&self.buffer.split_to(end).freeze());
                 }
                 self.buffer.reserve(end - self.buffer.len());
             }
@@ -257,6 +260,20 @@ fn framed(message: &[u8]) -> Bytes {
     [&[0][..], &(message.len() as u32).to_be_bytes(), message]
         .concat()
         .into()
+}
+
+fn unframed(message: &Bytes) -> Result<Bytes, Failure> {
+    if message[0] == 0 {
+        return Ok(message.slice(PREFIX_BYTES..));
+    }
+    let mut content = Vec::new();
+    GzDecoder::new(&message[PREFIX_BYTES..])
+        .take(MESSAGE_BYTES_MAX as u64 + 1)
+        .read_to_end(&mut content)?;
+    if content.len() > MESSAGE_BYTES_MAX {
+        return Err(format!("compressed gRPC message exceeds {MESSAGE_BYTES_MAX} bytes").into());
+    }
+    Ok(content.into())
 }
 
 fn refusal(response: &Json) -> Failure {

@@ -48,20 +48,6 @@ impl<'a> Reconciler<'a> {
                 self.apply_tombstone(now, &data_info_id, &register_id, tombstone);
             }
         }
-        for (service, claim) in &resync.claims {
-            let removals = self.writer.state.replayed_removals.as_ref();
-            let removed = removals.and_then(|it| it.find(service, &claim.register_id));
-            if let Some(removed) = removed.filter(|&it| is_successor(it, claim.precedence))
-                && !self.is_outdated(service, claim)
-            {
-                self.apply_tombstone(
-                    now,
-                    service,
-                    &claim.register_id,
-                    resync::floor_at(removed.version),
-                );
-            }
-        }
         let writer = &mut self.writer;
         let mut resent = BTreeSet::new();
         for (data_info_id, publisher) in resync.claims {
@@ -72,7 +58,7 @@ impl<'a> Reconciler<'a> {
             }
             let listed = datum.and_then(|datum| datum.find(&publisher.register_id));
             if let Some(restored) = listed.filter(|it| {
-                it.awaits_client() && is_successor(it.precedence, publisher.precedence)
+                it.awaits_client() && it.precedence.is_later_version_of(publisher.precedence)
             }) && let Some(reports) = writer.topology.reports_mut(slot)
             {
                 reports
@@ -295,12 +281,6 @@ impl<'a> Reconciler<'a> {
         };
         ReplicaWriter::new(self.writer.state).apply(now.monotonic, step);
     }
-}
-
-/// Whether a publisher from the journal is a later version of a claim. A client that has started its
-/// versions again has a later timestamp.
-fn is_successor(restored: Precedence, claim: Precedence) -> bool {
-    restored.version > claim.version && restored.timestamp >= claim.timestamp
 }
 
 /// Whether the table lists the holder's session in the same incarnation.

@@ -42,6 +42,7 @@ impl<'o> Writer<'o> {
     }
 
     /// Writes a 64-bit integer.
+    #[inline]
     pub fn long(&mut self, value: i64) {
         let [.., b5, b6, b7] = value.to_be_bytes();
         match value {
@@ -90,6 +91,11 @@ impl<'o> Writer<'o> {
         if text.len() <= CHUNK_MAX && text.is_ascii() {
             return self.ascii(text.as_bytes());
         }
+        self.chunks(text);
+    }
+
+    #[inline(never)]
+    fn chunks(&mut self, text: &str) {
         let (mut chunk, mut rest) = split_chunk(text);
         while !rest.is_empty() {
             self.out.push(b's');

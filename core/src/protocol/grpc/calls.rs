@@ -22,6 +22,8 @@ pub(super) struct Call {
     /// Whether the client has sent END_STREAM.
     pub(super) has_request_ended: bool,
     pub(super) has_sent_headers: bool,
+    /// Whether its response may have compressed messages.
+    pub(super) is_gzip: bool,
     pub(super) window: SendWindow,
     /// The bytes received since the last window update.
     pub(super) received_bytes: u32,

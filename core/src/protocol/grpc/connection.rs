@@ -236,6 +236,11 @@ impl GrpcConnection {
         self.streams.sender.queued_response_bytes()
     }
 
+    /// Whether [`Self::write`] must be called again when the compressor has finished a list.
+    pub fn awaits_compression(&self) -> bool {
+        self.streams.sender.awaits_compression()
+    }
+
     /// Whether there is output to write, including headers that a client waits for.
     pub fn has_output(&self) -> bool {
         self.streams.sender.queued_messages() > 0 || self.streams.call_awaiting_headers().is_some()

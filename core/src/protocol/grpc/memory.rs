@@ -1,7 +1,7 @@
 //! Counts the memory that the gRPC clients of one core hold, and chooses who loses it when a limit
 //! is exceeded. A charge lasts until it is dropped, so no path can forget to release one.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,6 +12,8 @@ use bytes::Bytes;
 use crate::limits;
 use crate::machine::Instant;
 
+use super::gzip::ListCompressor;
+
 /// The memory of all gRPC connections of a core.
 #[derive(Debug, Default)]
 pub struct GrpcMemory {
@@ -19,12 +21,27 @@ pub struct GrpcMemory {
     unsent_bytes: Cell<usize>,
     /// The number of charges for each list.
     lists: RefCell<BTreeMap<ListId, usize>>,
+    /// It has a limit of its own.
+    compressor: Option<RefCell<ListCompressor>>,
 }
 
 /// The address and the length of a list. They identify it while a charge keeps it alive.
 pub(super) type ListId = (usize, usize);
 
 impl GrpcMemory {
+    /// For a core that compresses long pushes to the clients that accept gzip.
+    pub fn with_compressor() -> Self {
+        Self {
+            compressor: Some(RefCell::default()),
+            ..Self::default()
+        }
+    }
+
+    /// The compressor, which the driver advances in each turn.
+    pub fn compressor(&self) -> Option<RefMut<'_, ListCompressor>> {
+        self.compressor.as_ref().map(RefCell::borrow_mut)
+    }
+
     /// The bytes of incomplete header blocks and messages, and of unanswered requests.
     pub fn received_bytes(&self) -> usize {
         self.received_bytes.get()
@@ -85,6 +102,11 @@ impl UnsentBytes {
             total.update(|total| total + unsent.bytes.len());
         }
         unsent
+    }
+
+    /// Charges other bytes in place of these.
+    pub(super) fn replace(&mut self, bytes: Bytes) {
+        *self = Self::new(&self.memory, bytes);
     }
 
     /// `None` for bytes that are short, and so are copied for each connection.

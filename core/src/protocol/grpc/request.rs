@@ -37,6 +37,7 @@ enum FieldName {
     ContentType,
     ContentLength,
     Encoding,
+    AcceptEncoding,
     Te,
     ConnectionSpecific,
     Invalid,
@@ -50,6 +51,7 @@ enum FieldValue {
     ContentLength(u64),
     ContentType { is_grpc: bool },
     Compressed,
+    AcceptsGzip,
     Invalid,
     Other,
 }
@@ -81,6 +83,7 @@ impl FieldName {
             b"content-type" => Self::ContentType,
             b"content-length" => Self::ContentLength,
             b"grpc-encoding" => Self::Encoding,
+            b"grpc-accept-encoding" => Self::AcceptEncoding,
             b"te" => Self::Te,
             b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding"
             | b"upgrade" => Self::ConnectionSpecific,
@@ -132,6 +135,13 @@ impl FieldValue {
                 parse_length(value).map_or(Self::Invalid, Self::ContentLength)
             }
             (FieldName::Encoding, _) if value != b"identity" => Self::Compressed,
+            (FieldName::AcceptEncoding, _)
+                if value
+                    .split(|&it| it == b',')
+                    .any(|it| it.trim_ascii() == b"gzip") =>
+            {
+                Self::AcceptsGzip
+            }
             (FieldName::Te, _) if !value.eq_ignore_ascii_case(b"trailers") => Self::Invalid,
             _ => Self::Other,
         }
@@ -178,6 +188,7 @@ pub(super) struct HeaderList {
     pub(super) content_length: Option<u64>,
     /// Whether `grpc-encoding` names a compression.
     pub(super) has_encoding: bool,
+    pub(super) accepts_gzip: bool,
 }
 
 impl HeaderList {
@@ -215,6 +226,7 @@ impl HeaderList {
                 *self.has_grpc_type.get_or_insert(true) &= is_grpc;
             }
             (_, FieldValue::Compressed) => self.has_encoding = true,
+            (_, FieldValue::AcceptsGzip) => self.accepts_gzip = true,
             (_, FieldValue::Other) => {}
         }
         Ok(())

@@ -6,6 +6,7 @@ use super::hpack::TABLE_BYTES_MAX;
 
 /// The HPACK encoding of `:status: 200` and `content-type: application/grpc`.
 const GRPC_HEADERS: &[u8] = b"\x88\x0f\x10\x10application/grpc";
+const GZIP_HEADER: &[u8] = b"\x00\x0dgrpc-encoding\x04gzip";
 const STATUS_OK: &[u8] = b"\x00\x0bgrpc-status\x010";
 /// Sets the size of the dynamic table to 0.
 const EMPTY_TABLE: &[u8] = b"\x20";
@@ -32,7 +33,10 @@ impl ResponseEncoder {
     }
 
     /// Starts a gRPC response.
-    pub(super) fn write_headers(&mut self, call: u32, out: &mut Vec<u8>) {
+    pub(super) fn write_headers(&mut self, call: u32, is_gzip: bool, out: &mut Vec<u8>) {
+        if is_gzip {
+            return self.write_block(call, 0, &[GRPC_HEADERS, GZIP_HEADER].concat(), out);
+        }
         self.write_block(call, 0, GRPC_HEADERS, out);
     }
 

@@ -12,6 +12,7 @@ use crate::protocol::nacos::GrpcMessage;
 use super::GrpcOutput;
 use super::calls::{Call, CallPhase, CallTable, IDLE_CAPACITY, SendWindow};
 use super::frame::{self, DATA, END_STREAM, PAYLOAD_BYTES_MAX, WINDOW_INITIAL};
+use super::gzip::{CompressedList, GzipTrailer};
 use super::memory::{GrpcMemory, HeldBytes, UnsentBytes};
 use super::message::PREFIX_BYTES;
 use super::response::ResponseEncoder;
@@ -32,6 +33,10 @@ struct QueuedMessage {
     purpose: Purpose,
     own: UnsentBytes,
     shared: UnsentBytes,
+    /// What will replace `shared`.
+    compressing: Option<Rc<CompressedList>>,
+    /// It follows `shared` in a compressed message.
+    trailer: Option<GzipTrailer>,
     /// Counted from the start of the prefix.
     written_bytes: usize,
 }
@@ -50,6 +55,7 @@ struct Mark {
 pub(super) struct Sender {
     pub(super) window: SendWindow,
     pub(super) encoder: ResponseEncoder,
+    pub(super) compresses_pushes: bool,
     queue: VecDeque<QueuedMessage>,
     queued_bytes: usize,
     marks: VecDeque<Mark>,
@@ -62,6 +68,7 @@ impl Default for Sender {
         Self {
             window: SendWindow::new(WINDOW_INITIAL),
             encoder: ResponseEncoder::default(),
+            compresses_pushes: false,
             queue: VecDeque::new(),
             queued_bytes: 0,
             marks: VecDeque::new(),
@@ -82,11 +89,19 @@ impl Sender {
             self.progressed_at = now;
         }
         self.queued_bytes += message.len();
+        let compressing = match purpose {
+            Purpose::Push(_) if self.compresses_pushes => memory
+                .compressor()
+                .and_then(|mut it| it.request(&message.shared)),
+            _ => None,
+        };
         // Bounded by the calls, and by `GRPC_QUEUED_MESSAGES_MAX` for pushes.
         self.queue.push_back(QueuedMessage {
             purpose,
             own: UnsentBytes::new(memory, message.own),
             shared: UnsentBytes::new(memory, message.shared),
+            compressing,
+            trailer: None,
             written_bytes: 0,
         });
     }
@@ -147,7 +162,7 @@ impl Sender {
     /// Starts the response to a call, unless it has started.
     pub(super) fn write_headers(&mut self, call: &mut Call, out: &mut Vec<u8>) {
         if !std::mem::replace(&mut call.has_sent_headers, true) {
-            self.encoder.write_headers(call.id, out);
+            self.encoder.write_headers(call.id, call.is_gzip, out);
         }
     }
 
@@ -168,6 +183,10 @@ impl Sender {
                 index += 1;
                 continue;
             };
+            // The later messages wait too, so that no response overtakes an older list.
+            if !self.take_compressed(index) {
+                break;
+            }
             self.progressed_at = now;
             if let CallPhase::Responding(progressed_at) = &mut call.phase {
                 *progressed_at = now;
@@ -185,6 +204,28 @@ impl Sender {
             }
         }
         frames
+    }
+
+    /// Replaces a message with its compressed form. Returns false if it must wait for that.
+    fn take_compressed(&mut self, index: usize) -> bool {
+        let message = &mut self.queue[index];
+        if let Some(list) = message.compressing.take_if(|it| it.is_finished())
+            && let Some((compressed, trailer)) = list.after(&message.own.bytes)
+        {
+            self.queued_bytes -= message.content_bytes();
+            message.own.replace(compressed.own);
+            message.shared.replace(compressed.shared);
+            message.trailer = Some(trailer);
+            self.queued_bytes += message.content_bytes();
+        }
+        message.compressing.is_none()
+    }
+
+    pub(super) fn awaits_compression(&self) -> bool {
+        self.queue
+            .iter()
+            .flat_map(|it| &it.compressing)
+            .any(|it| !it.is_finished())
     }
 
     /// Writes one frame of the message at `index`. Returns true if it was the last.
@@ -252,7 +293,7 @@ impl QueuedMessage {
     }
 
     fn content_bytes(&self) -> usize {
-        self.own.bytes.len() + self.shared.bytes.len()
+        self.own.bytes.len() + self.shared.bytes.len() + self.trailer.map_or(0, |it| it.len())
     }
 
     /// Appends the next `len` bytes. Returns the parts that `out` refers to instead of copying.
@@ -260,9 +301,10 @@ impl QueuedMessage {
         let mut wanted = self.written_bytes..self.written_bytes + len;
         self.written_bytes += len;
         let [l0, l1, l2, l3] = (self.content_bytes() as u32).to_be_bytes();
-        let prefix = &[0, l0, l1, l2, l3][advance(&mut wanted, self.prefix_bytes())];
+        let flag = u8::from(self.trailer.is_some());
+        let prefix = &[flag, l0, l1, l2, l3][advance(&mut wanted, self.prefix_bytes())];
         out.own().extend_from_slice(prefix);
-        [&self.own, &self.shared].map(|part| {
+        let lists = [&self.own, &self.shared].map(|part| {
             let range = advance(&mut wanted, part.bytes.len());
             if range.len() < limits::SHARED_COPY_BELOW {
                 out.own().extend_from_slice(&part.bytes[range]);
@@ -270,7 +312,11 @@ impl QueuedMessage {
             }
             out.shared(part.bytes.slice(range));
             Some(part.clone())
-        })
+        });
+        if let Some(trailer) = &self.trailer {
+            out.own().extend_from_slice(&trailer[wanted]);
+        }
+        lists
     }
 }
 

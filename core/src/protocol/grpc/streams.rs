@@ -111,6 +111,7 @@ impl Streams {
             phase: CallPhase::Responding(self.now),
             has_request_ended: false,
             has_sent_headers: false,
+            is_gzip: false,
             window: SendWindow::new(self.initial_window),
             received_bytes: 0,
             content_left: headers.content_length,
@@ -128,7 +129,11 @@ impl Streams {
             }
             GrpcMethod::Stream => {
                 call.phase = CallPhase::Streaming(decoder(limits::GRPC_RESPONSE_BYTES_MAX));
-                self.stream_id = self.stream_id.or(Some(call.id));
+                call.is_gzip = headers.accepts_gzip && self.memory.compressor().is_some();
+                if self.stream_id.is_none() {
+                    self.stream_id = Some(call.id);
+                    self.sender.compresses_pushes = call.is_gzip;
+                }
                 self.sender.write_headers(call, out.own());
             }
         }
@@ -352,9 +357,13 @@ impl Streams {
     }
 
     /// Takes the unsent messages from a call that ends. Pushes move on to the next bidirectional
-    /// stream, if there is one. Returns true if a message has been written in part.
+    /// stream that can take them. Returns true if a message has been written in part.
     fn discard(&mut self, id: u32) -> bool {
-        let is_next = |it: &&Call| it.id != id && matches!(it.phase, CallPhase::Streaming(_));
+        let is_next = |it: &&Call| {
+            it.id != id
+                && matches!(it.phase, CallPhase::Streaming(_))
+                && (it.is_gzip || !self.sender.compresses_pushes)
+        };
         if self.stream_id == Some(id)
             && let Some(next) = self.calls.iter().find(is_next)
         {

@@ -1,6 +1,7 @@
 //! Tests of the gRPC server state, driven by a client that sends raw frames.
 
 mod calls;
+mod gzip;
 mod limits;
 mod violations;
 
@@ -94,6 +95,8 @@ struct FrameClient {
     out: RecordedOutput,
     /// All response headers so far, as `name: value`.
     headers: Vec<String>,
+    /// The payloads of all DATA frames so far.
+    data: Vec<u8>,
 }
 
 impl FrameClient {
@@ -118,6 +121,7 @@ impl FrameClient {
             now: START,
             out: RecordedOutput::default(),
             headers: Vec::new(),
+            data: Vec::new(),
         }
     }
 
@@ -208,7 +212,10 @@ impl FrameClient {
                 };
                 assert!(HpackDecoder::default().decode(payload, on_field).is_ok());
             }
-            DATA => received.push(Sent::Data(id, payload.len())),
+            DATA => {
+                self.data.extend_from_slice(payload);
+                received.push(Sent::Data(id, payload.len()));
+            }
             RESET => received.push(Sent::Reset(id, number(payload))),
             frame::WINDOW_UPDATE => received.push(Sent::Window(id)),
             _ => received.push(Sent::Other(kind)),

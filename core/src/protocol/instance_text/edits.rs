@@ -204,7 +204,7 @@ mod tests {
         let instance = Instance::parse(&text).unwrap();
         assert_eq!(instance.weight, 2.0);
         assert!(instance.enabled && instance.healthy);
-        let metadata = instance.metadata.into_iter();
+        let metadata = BTreeMap::from(instance.metadata).into_iter();
         assert!(
             metadata
                 .map(|(key, it)| (key, Some(it)))

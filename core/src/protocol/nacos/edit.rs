@@ -42,9 +42,7 @@ impl InstanceEdit {
         instance.weight = self.weight.unwrap_or(instance.weight);
         instance.healthy = self.healthy.unwrap_or(instance.healthy);
         instance.enabled = self.enabled.unwrap_or(instance.enabled);
-        instance
-            .metadata
-            .extend(self.metadata.clone().unwrap_or_default());
+        instance.metadata.extend(self.metadata.iter().flatten());
     }
 
     /// The length of its texts.

@@ -10,12 +10,12 @@
 //! percent-encoded. A value of this form from a SOFARegistry client is an instance too.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::fmt;
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 
+use super::metadata_map::{MetadataBuilder, MetadataMap};
 use super::raw_instance::RawInstance;
 use super::{Form, InstanceEdit};
 
@@ -60,7 +60,7 @@ pub struct Instance {
     /// The cluster within the service.
     pub cluster: String,
     /// Application-defined keys and values.
-    pub metadata: BTreeMap<String, String>,
+    pub metadata: MetadataMap,
 }
 
 /// A published value that has a host and a port, split without copying.
@@ -165,44 +165,75 @@ impl Instance {
             enabled: true,
             ephemeral: true,
             cluster: DEFAULT_CLUSTER.to_owned(),
-            metadata: BTreeMap::new(),
+            metadata: MetadataMap::default(),
         };
+        let mut metadata = MetadataBuilder::default();
         for (key, value) in text.parameters() {
-            instance.set_field(key, decoded(value));
+            instance.set_field(key, decode(value), &mut metadata);
         }
+        instance.metadata = metadata.finish();
         Some(instance)
     }
 
     /// Sets a field or a metadata entry. `key` is still encoded, so one with an encoded first
     /// letter is metadata.
-    fn set_field(&mut self, key: &str, value: String) {
+    fn set_field(&mut self, key: &str, value: Cow<'_, str>, metadata: &mut MetadataBuilder) {
         match key {
-            CLUSTER => self.cluster = value,
+            CLUSTER => self.cluster = value.into_owned(),
             HEALTHY => self.healthy = value != "false",
             ENABLED => self.enabled = value != "false",
             EPHEMERAL => self.ephemeral = value != "false",
-            ID => self.id = Some(value),
+            ID => self.id = Some(value.into_owned()),
             BRACKETS => self.has_brackets = value == "true",
             key => match weight_of(key, &value) {
                 Some(weight) => self.weight = weight,
-                None => drop(self.metadata.insert(decoded(key), value)),
+                None => metadata.push(&decode(key), &value),
             },
         }
     }
 }
 
 fn weight_of(key: &str, value: &str) -> Option<f64> {
-    let weight = value.parse().ok().filter(|_| key == WEIGHT)?;
+    let weight = (key == WEIGHT).then_some(value)?.parse().ok()?;
     (0.0..=WEIGHT_MAX).contains(&weight).then_some(weight)
 }
 
 pub(crate) fn decoded(text: &str) -> String {
-    percent_decode_str(text).decode_utf8_lossy().into_owned()
+    decode(text).into_owned()
+}
+
+fn decode(text: &str) -> Cow<'_, str> {
+    if !text.contains('%') {
+        return text.into();
+    }
+    percent_decode_str(text).decode_utf8_lossy()
+}
+
+/// Whether a text has no character of [`ENCODED`], and is ASCII. It has no branch for each byte.
+fn is_literal(text: &str) -> bool {
+    let is_literal = |byte: u8| {
+        matches!(byte, b' '..=b'~')
+            & (byte != b'%')
+            & (byte != b'&')
+            & (byte != b'=')
+            & (byte != b'#')
+    };
+    text.bytes().fold(true, |all, byte| all & is_literal(byte))
+}
+
+fn looks_like_field(key: &str) -> bool {
+    key == WEIGHT || key.starts_with(RESERVED_PREFIX)
 }
 
 impl fmt::Display for Instance {
-    /// Writes the value under which the instance is published.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_text(f)
+    }
+}
+
+impl Instance {
+    /// Writes the value under which the instance is published.
+    pub(crate) fn write_text(&self, f: &mut impl fmt::Write) -> fmt::Result {
         if self.ip.contains(':') {
             write!(f, "[{}]:{}", self.ip, self.port)?;
         } else {
@@ -235,8 +266,21 @@ impl fmt::Display for Instance {
         if self.has_brackets {
             write_pair(&BRACKETS, "true")?;
         }
-        for (key, value) in &self.metadata {
-            write_pair(&MetadataKey(key), value)?;
+        let are_all_literal = is_literal(self.metadata.text());
+        for (key, value) in self.metadata.iter() {
+            f.write_char(std::mem::replace(&mut separator, '&'))?;
+            if (are_all_literal || is_literal(key) && is_literal(value)) && !looks_like_field(key) {
+                f.write_str(key)?;
+                f.write_char('=')?;
+                f.write_str(value)?;
+            } else {
+                write!(
+                    f,
+                    "{}={}",
+                    MetadataKey(key),
+                    utf8_percent_encode(value, ENCODED)
+                )?;
+            }
         }
         Ok(())
     }
@@ -248,7 +292,7 @@ pub(crate) struct MetadataKey<'a>(pub(crate) &'a str);
 impl fmt::Display for MetadataKey<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(mut rest) = *self;
-        if rest == WEIGHT || rest.starts_with(RESERVED_PREFIX) {
+        if looks_like_field(rest) {
             write!(f, "%{:02X}", rest.as_bytes()[0])?;
             rest = &rest[1..];
         }
@@ -260,6 +304,17 @@ impl fmt::Display for MetadataKey<'_> {
 mod tests {
     use super::*;
     use crate::protocol::nacos::metadata::parse_metadata;
+
+    #[test]
+    fn a_text_is_literal_exactly_if_encoding_leaves_it_unchanged() {
+        for text in ('\0'..='\u{100}').map(String::from) {
+            assert_eq!(
+                is_literal(&text),
+                utf8_percent_encode(&text, ENCODED).to_string() == text,
+                "{text:?}"
+            );
+        }
+    }
 
     fn instance(json: &str) -> Instance {
         serde_json::from_str(json).expect(json)
@@ -293,14 +348,7 @@ mod tests {
         assert_eq!((provider.ip.as_str(), provider.port), ("10.0.0.7", 12200));
         let metadata: Vec<_> = provider.metadata.iter().collect();
         let expected = [("app", "shop"), ("v", ""), ("weight", "x")];
-        assert_eq!(
-            metadata,
-            expected
-                .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                .iter()
-                .map(|(key, value)| (key, value))
-                .collect::<Vec<_>>()
-        );
+        assert_eq!(metadata, expected);
         for text in [
             "",
             "one",
@@ -373,7 +421,7 @@ mod tests {
             let in_json = instance(&format!(r#"{{"ip":"a","port":1,"metadata":{metadata}}}"#));
 
             assert_eq!(parse_metadata(&metadata), Ok(expected.clone().into()));
-            assert_eq!(in_json.metadata, expected.into());
+            assert_eq!(in_json.metadata, MetadataMap::from_iter(expected));
         }
     }
 }

@@ -6,7 +6,7 @@ mod hosts;
 mod oracle;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -94,7 +94,7 @@ pub struct NacosHost<'a> {
     /// `group@@service`.
     pub service_name: Cow<'a, str>,
     /// The publisher's keys and values.
-    pub metadata: Cow<'a, BTreeMap<String, String>>,
+    pub metadata: Cow<'a, super::MetadataMap>,
     instance_heart_beat_interval: u32,
     instance_heart_beat_time_out: u32,
     ip_delete_timeout: u32,
@@ -324,7 +324,7 @@ mod tests {
         let mut instance = Instance::parse("a:1").expect("an address");
         instance.cluster = "hosts".to_owned();
         for key in ["$serde_json::private::RawValue", tricky] {
-            instance.metadata.insert(key.to_owned(), tricky.to_owned());
+            instance.metadata.extend([(key, tricky)]);
         }
         let service = DataInfoId::new(tricky, "", tricky);
         let last_ref_time = 10;

@@ -8,6 +8,7 @@
 mod body_cache;
 mod encoder;
 mod entries;
+mod idle;
 mod pace;
 mod ref_times;
 mod sender;
@@ -18,6 +19,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::cluster::exchange::{DatumChange, ToData};
 use crate::cluster::resync::VisibleList;
 use crate::limits;
@@ -27,7 +30,6 @@ use crate::model::names::{CoreId, DataInfoId};
 use crate::model::publisher::{Publisher, Publishers};
 use crate::model::version::DatumVersion;
 use crate::stats::Stats;
-use crate::support::budget::MemoryBudget;
 use crate::support::tables::{Seed, SeededMap};
 
 use super::service_index::ServiceIndex;
@@ -36,6 +38,7 @@ use crate::session::core_message::{ListRead, ToSocket};
 use crate::session::options::SessionOptions;
 use body_cache::BodyCache;
 pub(super) use encoder::ListRules;
+use idle::IdleServices;
 pub(super) use pace::WaitingRead;
 use sender::{BodySender, MissedTopics, Outcome};
 use view::DatumView;
@@ -60,9 +63,7 @@ pub(super) struct Interests {
     changed: VecDeque<DataInfoId>,
     /// The retry times of requests to owners.
     unanswered: VecDeque<(Instant, DataInfoId)>,
-    /// The services without subscribers, by the time at which the interest is cancelled.
-    idle: BTreeSet<(Instant, DataInfoId)>,
-    memory: Arc<MemoryBudget>,
+    idle: IdleServices,
     cache: BodyCache,
     /// The cores whose channel is full, and the topics that they missed. They get the latest bodies
     /// when it has room.
@@ -83,8 +84,7 @@ impl Interests {
             viewed: PublisherTotals::default(),
             changed: VecDeque::new(),
             unanswered: VecDeque::new(),
-            idle: BTreeSet::new(),
-            memory: Arc::clone(&options.memory),
+            idle: IdleServices::new(options),
             cache: BodyCache::new(options.body_cache_bytes_max),
             congested: BTreeMap::new(),
             resumed: BTreeSet::new(),
@@ -245,9 +245,7 @@ impl Interests {
             .entry(projection.clone())
             .or_default()
             .insert(core);
-        if let Some(until) = watched.expires_at.take() {
-            self.idle.remove(&(until, data_info_id.clone()));
-        }
+        self.idle.remove(&data_info_id, watched);
         watched.waiting.insert((projection, core));
         // An empty partial list is only for the subscribers that saw its last publisher.
         let is_known = |list: &DatumView| !list.is_partial || !list.publishers.is_empty();
@@ -272,6 +270,27 @@ impl Interests {
         if watched.shown().is_some() {
             self.mark_changed(data_info_id);
         }
+    }
+
+    /// The cached body of the owner's current list, if its version is at least `floor`.
+    pub(super) fn look_up(
+        &mut self,
+        now: Instant,
+        core: CoreId,
+        id: &DataInfoId,
+        projection: &Projection,
+        floor: DatumVersion,
+    ) -> Option<Bytes> {
+        let watched = self.watched.get_mut(id)?;
+        let version = watched.view.as_ref()?.projection_version(projection);
+        // A core that has missed this body could push an older one after the response.
+        let is_behind =
+            self.congested.contains_key(&core) || watched.waiting.iter().any(|it| it.1 == core);
+        if version < floor || watched.overlay.is_some() || is_behind {
+            return None;
+        }
+        self.idle.on_used(now, id, watched);
+        watched.bodies.get(projection)?.bytes_of(version)
     }
 
     /// Lets a read bypass the pacing of a list. A long poll waits for the next push, if its barrier lasts that long.
@@ -315,9 +334,7 @@ impl Interests {
         }
         watched.waiting.remove(&(projection, core));
         if watched.interested.is_empty() && watched.expires_at.is_none() {
-            let until = now + limits::IDLE_INTEREST_TTL;
-            watched.expires_at = Some(until);
-            self.idle.insert((until, data_info_id));
+            self.idle.insert(now, data_info_id, watched);
         }
     }
 
@@ -422,11 +439,11 @@ impl Interests {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        if !self.changed.is_empty() || self.idle.len() > limits::IDLE_INTERESTS_MAX {
+        if !self.changed.is_empty() {
             return Some(Instant::default());
         }
         let unanswered = self.unanswered.front().map(|&(at, _)| at);
-        let idle = self.idle.first().map(|&(at, _)| self.idle_deadline(at));
+        let idle = self.idle.next_timeout();
         let postponed = self.postponed.first().map(|&(at, _)| at);
         let held = self.held.first().map(|&(at, _)| at);
         let resumed = self.resumed.first().map(|&(at, _)| at);
@@ -621,35 +638,21 @@ impl Interests {
         }
     }
 
-    /// When an idle service is dropped. A full node needs the memory sooner.
-    fn idle_deadline(&self, expires_at: Instant) -> Instant {
-        if self.memory.is_full() {
-            expires_at - limits::IDLE_INTEREST_TTL + limits::IDLE_INTEREST_TTL_WHEN_FULL
-        } else {
-            expires_at
-        }
-    }
-
     fn drop_idle(
         &mut self,
         now: Instant,
         is_degraded: impl Fn(&DataInfoId) -> bool,
         actions: &mut Vec<InterestAction>,
     ) {
-        while let Some((at, _)) = self.idle.first()
-            && (self.idle_deadline(*at) <= now || self.idle.len() > limits::IDLE_INTERESTS_MAX)
-            && let Some((_, data_info_id)) = self.idle.pop_first()
-        {
+        while let Some(data_info_id) = self.idle.pop_due(now) {
             // A last known list cannot be requested again, and the owner must learn the version of
             // an overlay.
-            if self.idle.len() < limits::IDLE_INTERESTS_MAX
+            if self.idle.has_room()
                 && let Some(watched) = self.watched.get_mut(&data_info_id)
                 && watched.shown().is_some()
                 && (watched.overlay.is_some() || is_degraded(&data_info_id))
             {
-                let until = now + limits::IDLE_INTEREST_TTL;
-                watched.expires_at = Some(until);
-                self.idle.insert((until, data_info_id));
+                self.idle.insert(now, data_info_id, watched);
                 continue;
             }
             let dropped = self.watched.remove(&data_info_id);

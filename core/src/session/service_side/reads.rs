@@ -98,7 +98,22 @@ impl ServiceHandler<'_> {
         // A degraded list shows a change before its client is answered.
         let follows_owner = self.side.interests.is_watched(&service)
             && !self.side.degraded.slots.contains(&service);
-        let written = match kind {
+        let written = match &kind {
+            BarrierKind::Lookup(lookup) => {
+                let written = self
+                    .side
+                    .reads
+                    .written_version(now, &service)
+                    .filter(|_| follows_owner);
+                let list = written.and_then(|it| {
+                    let floor = self.floor(&service, Some(it));
+                    self.side
+                        .interests
+                        .look_up(now, core, &service, &lookup.projection, floor)
+                });
+                let result = BarrierResult::LookedUp(list);
+                return self.send_to_socket(core, ToSocket::BarrierPassed { number, result });
+            }
             _ if !follows_owner => Some(DatumVersion::UNKNOWN),
             BarrierKind::Read(_) => self.side.reads.written_version(now, &service),
             BarrierKind::Write => {
@@ -145,6 +160,17 @@ impl ServiceHandler<'_> {
         self.pass_barrier(core, number, kind, service, Some(version));
     }
 
+    /// The lowest version that a read may return.
+    fn floor(&self, service: &DataInfoId, written: Option<DatumVersion>) -> DatumVersion {
+        // The cached body of a long list can be older than the view.
+        let shown = self.side.interests.shown(service).map(|it| it.version);
+        let overridden = self.side.refreshes.outdated(self.now.monotonic, service);
+        let version = written
+            .max(shown)
+            .max(overridden.map(DatumVersion::successor));
+        version.unwrap_or(DatumVersion::UNKNOWN)
+    }
+
     fn pass_barrier(
         &mut self,
         core: CoreId,
@@ -153,13 +179,7 @@ impl ServiceHandler<'_> {
         service: &DataInfoId,
         written: Option<DatumVersion>,
     ) {
-        // The cached body of a long list can be older than the view.
-        let shown = self.side.interests.shown(service).map(|it| it.version);
-        let overridden = self.side.refreshes.outdated(self.now.monotonic, service);
-        let version = written
-            .max(shown)
-            .max(overridden.map(DatumVersion::successor));
-        let floor = version.unwrap_or(DatumVersion::UNKNOWN);
+        let floor = self.floor(service, written);
         if let BarrierKind::Read(read) = kind {
             let waiting = WaitingRead {
                 core,

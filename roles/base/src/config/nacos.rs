@@ -25,6 +25,8 @@ pub struct NacosConfig {
     /// Whether registrations are refused for the names and timers that Nacos refuses.
     /// `None` leaves that to the registry: not while it is on the legacy scale of `lastRefTime`.
     pub check_names: Option<bool>,
+    /// Whether long lists are pushed with gzip to the gRPC clients that accept it.
+    pub compress_pushes: bool,
     /// Whether Nacos and SOFARegistry clients see each other's providers.
     pub shares_services: bool,
     /// Whether configuration entries may be changed through this node.
@@ -97,6 +99,7 @@ impl NacosConfig {
                 "must be \"/\", or a path outside /v1 such as \"/nacos\"",
             ),
             check_names: settings.parsed_if_set("nacos", "check_names", YES_OR_NO),
+            compress_pushes: settings.parsed("nacos", "compress_pushes", true, YES_OR_NO),
             shares_services: settings.parsed("nacos", "shares_services", true, YES_OR_NO),
             config_api: settings.parsed("nacos", "config_api", true, YES_OR_NO),
             clusters_are_zones: settings.parsed("nacos", "clusters_are_zones", false, YES_OR_NO),

@@ -16,7 +16,7 @@ pub struct InstanceJson<'a> {
     enabled: bool,
     healthy: bool,
     weight: f64,
-    metadata: &'a BTreeMap<String, String>,
+    metadata: &'a rollcall_core::protocol::nacos::MetadataMap,
     value: &'a str,
     app: &'a str,
     zone: &'a str,

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rollcall_core::gateway::{
-    Attempt, ConnectionIdentity, Credential, Guard, Principal, Protocol, Refusal, RefusalKind,
-    RefusalLimiter, Throttle, Verdict,
+    Attempt, ConnectionIdentity, Credential, EstablishedKeys, Guard, Principal, Protocol, Refusal,
+    RefusalKind, RefusalLimiter, Throttle, Verdict,
 };
 use rollcall_io::clock::Clock;
 
@@ -34,15 +34,23 @@ impl NodeGuard {
     pub fn authenticate(
         &self,
         guard: &Guard,
+        of_core: &mut EstablishedKeys,
         address: IpAddr,
         credential: Credential<'_>,
     ) -> Result<Option<Principal>, Refusal> {
         let Some(checked) = guard.verify(credential, Clock::now().wall_ms) else {
             return Ok(None);
         };
+        if of_core.admits(address, &checked.attempt) {
+            return Ok(checked.principal);
+        }
         match self.judge(address, &checked.attempt) {
             Verdict::Wait(wait) => Err(Refusal::throttled(wait)),
-            Verdict::Right | Verdict::Wrong(_) => Ok(checked.principal),
+            Verdict::Wrong(_) => Ok(checked.principal),
+            Verdict::Right => {
+                of_core.insert(address, &checked.attempt);
+                Ok(checked.principal)
+            }
         }
     }
 

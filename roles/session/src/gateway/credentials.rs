@@ -44,9 +44,12 @@ impl Gateway {
         let of_key = key.map(|(name, secret)| Credential::Password(name, secret));
         let credentials = login_credentials(&presented).chain(of_key);
         for credential in credentials.filter(|_| !guard.is_open()) {
-            let principal = self
-                .node_guard()
-                .authenticate(&guard, peer.ip(), credential)?;
+            let principal = self.node_guard().authenticate(
+                &guard,
+                &mut self.established.borrow_mut(),
+                peer.ip(),
+                credential,
+            )?;
             if principal.is_some() {
                 return Ok(caller(principal, false));
             }
@@ -77,9 +80,12 @@ impl Gateway {
             return Ok(OPEN_TOKEN.to_owned());
         }
         let credential = Credential::Password(name, password);
-        let principal = self
-            .node_guard()
-            .authenticate(&guard, peer.ip(), credential)?;
+        let principal = self.node_guard().authenticate(
+            &guard,
+            &mut self.established.borrow_mut(),
+            peer.ip(),
+            credential,
+        )?;
         let token =
             principal.and_then(|_| guard.keys().log_in(name, password, Clock::now().wall_ms));
         let wrong = "unknown user or wrong password; use an access key name as the user and its secret as the password";

@@ -17,7 +17,6 @@ use rollcall_core::protocol::nacos::{
 };
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use serde_json::json;
 
 use super::Nacos;
 use super::http::{FormRequest, malformed};
@@ -170,9 +169,9 @@ impl Nacos {
             }
         };
         let is_light = self.is_light_beat_enabled.get();
-        let answer =
-            json!({"clientBeatInterval": interval_ms, "code": code, "lightBeatEnabled": is_light});
-        Ok(NacosHttpResult::json(answer.to_string()))
+        Ok(NacosHttpResult::json(format!(
+            r#"{{"clientBeatInterval":{interval_ms},"code":{code},"lightBeatEnabled":{is_light}}}"#
+        )))
     }
 
     /// Overrides the fields that the request has. Its metadata replaces that of earlier updates, and
@@ -191,7 +190,7 @@ impl Nacos {
             ..OverrideChange::default()
         };
         let has_older_peers = self.gateway.has_older_peers();
-        let is_set = |timer: HeartbeatTimer| named.instance.metadata.contains_key(timer.key());
+        let is_set = |timer: HeartbeatTimer| named.instance.metadata.get(timer.key()).is_some();
         let sets_timers = HeartbeatTimer::ALL.into_iter().any(is_set);
         self.override_instance(request, &named, change).await?;
         if named.instance.ephemeral && (has_older_peers || sets_timers) {
@@ -288,7 +287,7 @@ impl Nacos {
 
 fn with_timers(mut instance: Instance, of: &Instance) -> Instance {
     let keys = HeartbeatTimer::ALL.map(HeartbeatTimer::key).into_iter();
-    let timers = keys.filter_map(|key| Some((key.to_owned(), of.metadata.get(key)?.clone())));
+    let timers = keys.filter_map(|key| Some((key, of.metadata.get(key)?)));
     instance.metadata.extend(timers);
     instance
 }

@@ -17,9 +17,9 @@ const UNSUPPORTED: &str = "unsupported request: Rollcall does not serve this pat
 
 /// The `Allow` header of a path, or `None` if the path is unknown.
 pub(crate) fn allowed_methods(path: &str) -> Option<String> {
-    route_table::allowed_methods(config::ROUTES, path)
+    route_table::allowed_methods(naming::ROUTES, path)
         .or_else(|| route_table::allowed_methods(tools::ROUTES, path))
-        .or_else(|| route_table::allowed_methods(naming::ROUTES, path))
+        .or_else(|| route_table::allowed_methods(config::ROUTES, path))
 }
 
 impl Nacos {
@@ -52,12 +52,12 @@ impl Nacos {
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
         let (method, path) = (request.http.head.method.as_str(), request.path);
-        if let Some(operation) = find(config::ROUTES, method, path) {
-            self.on_config_request(operation, request).await
+        if let Some(operation) = find(naming::ROUTES, method, path) {
+            self.on_naming_request(operation, request).await
         } else if let Some(operation) = find(tools::ROUTES, method, path) {
             self.on_tool_request(operation, request).await
-        } else if let Some(operation) = find(naming::ROUTES, method, path) {
-            self.on_naming_request(operation, request).await
+        } else if let Some(operation) = find(config::ROUTES, method, path) {
+            self.on_config_request(operation, request).await
         } else {
             Err(Refusal::new(RefusalKind::NotFound, UNSUPPORTED))
         }

@@ -1,6 +1,7 @@
 //! Tests of how owners handle resyncs, digests and lost sessions.
 
 use super::*;
+use crate::model::tombstones::Tombstones;
 
 /// The range of all slots.
 const EVERY: [Slot; 2] = [Slot(0), Slot(1)];
@@ -169,4 +170,38 @@ fn a_refusal_that_waits_for_the_replica_is_no_divergence() {
 
     assert!(nodes.resync_requests.is_empty());
     assert_eq!(nodes.data_mut(A).refresh_stats().divergences_repaired, 0);
+}
+
+#[test]
+fn a_replayed_removal_hides_an_earlier_claim_but_not_a_client_that_has_started_again() {
+    let claim = |session, version, timestamp| {
+        let mut claim = published(session, "p", version);
+        claim.precedence.timestamp = timestamp;
+        claim
+    };
+    let (half_open, living) = ((B, 3, 90), (C, 1, 200));
+    for resyncs in [&[half_open][..], &[half_open, living], &[living, half_open]] {
+        let mut nodes = TestDataNodes::new();
+        let mut removals = Tombstones::new(Seed(1));
+        removals.insert(
+            nodes.now.monotonic,
+            &id("s"),
+            &RegisterId::new("p"),
+            claim(A, 5, 100).precedence,
+        );
+        nodes.data_mut(A).state.replayed_removals = Some(Box::new(removals));
+
+        for &(session, version, timestamp) in resyncs {
+            nodes.resync(session, vec![claim(session, version, timestamp)]);
+            nodes.deliver();
+        }
+
+        let datum = nodes.data(A).datum(&id("s"));
+        let listed = datum.and_then(|it| it.find(&RegisterId::new("p")));
+        assert_eq!(
+            listed.map(|it| it.precedence.version),
+            resyncs.contains(&living).then_some(1),
+            "{resyncs:?}"
+        );
+    }
 }

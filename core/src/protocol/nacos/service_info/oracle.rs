@@ -1,5 +1,7 @@
 //! Encodes a whole list in one pass. Tests compare the incremental encoder with it.
 
+use std::collections::BTreeMap;
+
 use serde::Serializer;
 use serde::ser::SerializeSeq;
 

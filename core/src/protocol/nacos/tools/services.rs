@@ -53,7 +53,7 @@ enum CatalogHost<'a> {
         valid: bool,
         enabled: bool,
         weight: f64,
-        metadata: &'a BTreeMap<String, String>,
+        metadata: &'a crate::protocol::nacos::MetadataMap,
     },
 }
 

@@ -25,10 +25,10 @@ impl<'a> TargetGroup<'a> {
     /// the key that is spelled like it wins. No key replaces a label of the registry.
     pub fn new(service: &'a DataInfoId, instance: &'a Instance) -> Self {
         let mut labels = BTreeMap::new();
-        for (key, value) in &instance.metadata {
+        for (key, value) in instance.metadata.iter() {
             match label_name(key) {
-                name @ Cow::Borrowed(_) => labels.extend([(name, value.as_str())]),
-                name => labels.extend((!labels.contains_key(&name)).then_some((name, &**value))),
+                name @ Cow::Borrowed(_) => labels.extend([(name, value)]),
+                name => labels.extend((!labels.contains_key(&name)).then_some((name, value))),
             }
         }
         let text = |is_true| if is_true { "true" } else { "false" };

@@ -1,0 +1,88 @@
+//! Queries. The home core answers one from its cache if the list is unchanged. Otherwise the query
+//! subscribes until a list arrives.
+
+use bytes::Bytes;
+
+use crate::auth::Permission;
+use crate::gateway::{Grant, ListFormat, check_name};
+use crate::limits;
+use crate::model::names::{ConnectId, Name, RegisterId};
+use crate::protocol::nacos::InstanceFilter;
+use crate::session::core_message::{Barrier, BarrierKind, ListLookup, Projection};
+
+use super::lists::ListCallKind;
+use super::requests::closed;
+use super::{GatewayHost, GatewayTable, Reply};
+
+/// A query that waits for the home core.
+pub(super) struct PendingLookup<C> {
+    connection: ConnectId,
+    grant: Grant,
+    filter: InstanceFilter,
+    call: C,
+}
+
+impl<H: GatewayHost> GatewayTable<H> {
+    /// Returns the current list of the grant's service.
+    pub fn query(&mut self, id: ConnectId, grant: &Grant, filter: InstanceFilter, call: H::Call) {
+        let number = self.next_number();
+        let Some(connection) = self.connections.open_mut(id) else {
+            return self.respond(call, Err(closed()));
+        };
+        let query = PendingLookup {
+            connection: id,
+            grant: grant.clone(),
+            filter,
+            call,
+        };
+        if self.lookups.len() >= limits::LOOKUPS_MAX
+            || check_name("application name", &connection.app).is_err()
+        {
+            return self.subscribe_once(number, query);
+        }
+        let lookup = ListLookup {
+            projection: Projection::Instances(query.filter.clone()),
+            peer: connection.peer,
+            app: Name::clone(&connection.app),
+        };
+        self.barriers.push(Barrier {
+            number,
+            service: grant.service().clone(),
+            kind: BarrierKind::Lookup(Box::new(lookup)),
+        });
+        self.lookups.insert(number, query);
+    }
+
+    pub(super) fn on_looked_up(&mut self, number: u32, list: Option<Bytes>) {
+        let Some(query) = self.lookups.remove(&number) else {
+            return;
+        };
+        // In every other case, the subscription waits or gives the reason for a refusal.
+        if let Some(list) = list
+            && !list.is_empty()
+            && self.is_open(query.connection)
+            && !self.may_be_deposed()
+            && self
+                .options
+                .guard
+                .check(&query.grant, Permission::Subscribe)
+                .is_ok()
+            && self.host.has_room_for_response(query.connection)
+        {
+            return self.respond(query.call, Ok(Reply::List(list)));
+        }
+        self.subscribe_once(number, query);
+    }
+
+    fn subscribe_once(&mut self, number: u32, query: PendingLookup<H::Call>) {
+        let PendingLookup {
+            connection,
+            grant,
+            filter,
+            call,
+        } = query;
+        let name = RegisterId::new(&format!("{}?{number}", self.name_of(connection)));
+        let format = ListFormat::Instances(filter);
+        self.begin_list_call(connection, &grant, name, format, ListCallKind::Query, call);
+    }
+}
