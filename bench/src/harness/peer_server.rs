@@ -47,12 +47,28 @@ pub(crate) fn installed(kind: Kind) -> io::Result<Result<String, String>> {
     })
 }
 
+/// A free address whose next port is free too. r-nacos serves HTTP there.
+fn free_pair() -> io::Result<SocketAddr> {
+    let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
+    for _ in 0..1_000 {
+        let address = bind(0)?.local_addr()?;
+        if address
+            .port()
+            .checked_add(1)
+            .is_some_and(|next| bind(next).is_ok())
+        {
+            return Ok(address);
+        }
+    }
+    Err(io::Error::other("found no two adjacent free ports"))
+}
+
 /// Returns the command that starts a server, and the address it will listen on.
 pub(crate) fn command(kind: Kind, folder: &Path) -> io::Result<(Command, SocketAddr)> {
     let address = if kind.has_own_network() {
         SocketAddr::from((NETNS_ADDRESS, 9600))
     } else {
-        TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?
+        free_pair()?
     };
     let mut command = Command::new(script(kind));
     command.args(["start", &address.port().to_string()]);

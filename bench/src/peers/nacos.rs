@@ -34,19 +34,26 @@ pub(super) struct Nacos {
 #[derive(Debug)]
 struct Client {
     connection: Connection,
-    /// The last change that it has received, or 0.
+    last: LastPush,
+}
+
+/// The last change that a subscriber has received, or 0, and its version.
+#[derive(Debug, Default)]
+struct LastPush {
     change: u64,
+    version: Option<i64>,
 }
 
 /// The list that subscribers must receive.
 #[derive(Debug)]
 struct ExpectedList {
     instances: usize,
-    /// Whether the server keeps the order of the instances, and pushes each change once.
+    /// Whether the server keeps the order of the instances, and repeats only its last push.
     is_strict: bool,
     change: u64,
     /// The part of the value that each instance has.
     parts: Vec<String>,
+    previous_parts: Vec<String>,
 }
 
 impl Nacos {
@@ -57,6 +64,7 @@ impl Nacos {
             is_strict,
             change: 0,
             parts: Vec::new(),
+            previous_parts: Vec::new(),
         };
         Self {
             expected,
@@ -68,7 +76,7 @@ impl Nacos {
     fn open(&mut self, out: &mut Vec<u8>) {
         self.clients.push(Client {
             connection: Connection::open(out),
-            change: 0,
+            last: LastPush::default(),
         });
     }
 
@@ -146,11 +154,11 @@ impl PubSubProtocol for Nacos {
         let Some((incoming, len)) = first_frame(bytes)? else {
             return Ok(None);
         };
-        let Client { connection, change } = &mut self.clients[connection];
+        let Client { connection, last } = &mut self.clients[connection];
         let mut received = Received::Nothing;
         connection.on_frame(&incoming, out, |kind, body| {
             let meaning = match kind {
-                b"NotifySubscriberRequest" => self.expected.check(body, change),
+                b"NotifySubscriberRequest" => self.expected.check(body, last),
                 b"SubscribeServiceResponse" => Received::Ready(0),
                 b"HealthCheckResponse" => Received::Pong,
                 b"ClientDetectionRequest" | b"InstanceResponse" | b"BatchInstanceResponse" => {
@@ -170,23 +178,37 @@ impl ExpectedList {
     fn set(&mut self, change: u64, text: &str) {
         let len = text.len().div_ceil(self.instances).max(1);
         let parts = text.as_bytes().chunks(len).map(String::from_utf8_lossy);
-        self.parts = parts.map(String::from).collect();
+        self.previous_parts = std::mem::replace(&mut self.parts, parts.map(String::from).collect());
         self.change = change;
     }
 
-    /// Checks a push to a subscriber that has received the changes up to `received`.
-    fn check(&self, push: &[u8], received: &mut u64) -> Received {
-        if self.change > 0 && self.is_in(push) {
-            let is_repeated = std::mem::replace(received, self.change) == self.change;
+    /// Checks a push to a subscriber that has received the changes up to `last`.
+    fn check(&self, push: &[u8], last: &mut LastPush) -> Received {
+        let version = version(push);
+        // Rollcall pushes a change again that closely followed the response to a subscription.
+        let last_parts = if last.change == self.change {
+            &self.parts
+        } else {
+            &self.previous_parts
+        };
+        if last.change > 0 && last.version == version && self.has_parts(push, last_parts) {
+            return Received::Nothing;
+        }
+        if self.change > 0 && self.has_parts(push, &self.parts) {
+            let is_repeated = last.change == self.change;
+            *last = LastPush {
+                change: self.change,
+                version,
+            };
             return match (self.is_strict, is_repeated) {
-                (true, _) => version(push).map_or(Received::Wrong, Received::Value),
+                (true, _) => version.map_or(Received::Wrong, Received::Value),
                 (false, true) => Received::Nothing,
                 (false, false) => Received::Value(self.change.cast_signed()),
             };
         }
         let has_value = TEXT.find(push).is_some();
         // The push that follows a subscription may arrive after the first change was published.
-        let is_initial = !has_value && *received == 0;
+        let is_initial = !has_value && last.change == 0;
         if is_initial || has_value && !self.is_strict {
             Received::Nothing
         } else {
@@ -194,9 +216,9 @@ impl ExpectedList {
         }
     }
 
-    fn is_in(&self, push: &[u8]) -> bool {
+    fn has_parts(&self, push: &[u8], parts: &[String]) -> bool {
         let pushed = payload::strings(&TEXT, push);
-        let expected = self.parts.iter().map(String::as_bytes);
+        let expected = parts.iter().map(String::as_bytes);
         if self.is_strict {
             return pushed.eq(expected);
         }
@@ -234,7 +256,7 @@ mod tests {
     fn meanings(is_strict: bool, pushes: &[&[&str]]) -> Vec<Received> {
         let mut expected = Nacos::new(2, is_strict).expected;
         expected.set(7, "ab");
-        let mut received = 0;
+        let mut received = LastPush::default();
         let check = |parts: &&[&str]| {
             let hosts: Vec<_> = parts.iter().map(|part| json!({"text": part})).collect();
             let push = json!({"lastRefTime": 42, "hosts": hosts}).to_string();
@@ -249,6 +271,23 @@ mod tests {
 
         use Received::{Nothing, Value, Wrong};
         assert_eq!(found, [Nothing, Wrong, Value(42), Wrong, Wrong]);
+    }
+
+    #[test]
+    fn the_last_push_may_come_again_with_the_same_version_and_content() {
+        let (mut expected, mut last) = (Nacos::new(1, true).expected, LastPush::default());
+        let mut check = |expected: &ExpectedList, version: i64, text: &str| {
+            let push = json!({"lastRefTime": version, "hosts": [{"text": text}]}).to_string();
+            expected.check(push.as_bytes(), &mut last)
+        };
+        expected.set(1, "a");
+        assert_eq!(check(&expected, 10, "a"), Received::Value(10));
+        assert_eq!(check(&expected, 10, "a"), Received::Nothing);
+        expected.set(2, "b");
+        assert_eq!(check(&expected, 10, "a"), Received::Nothing);
+        assert_eq!(check(&expected, 10, "x"), Received::Wrong);
+        assert_eq!(check(&expected, 11, "b"), Received::Value(11));
+        assert_eq!(check(&expected, 10, "a"), Received::Wrong);
     }
 
     #[test]
