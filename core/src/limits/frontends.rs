@@ -201,3 +201,7 @@ pub const GRPC_COMPRESS_BYTES_MAX: usize = 16 << 20;
 pub const GRPC_COMPRESS_AHEAD_BYTES_MAX: usize = 2 << 20;
 /// How much a core compresses in one turn.
 pub const GRPC_COMPRESS_SLICE_BYTES: usize = 128 << 10;
+/// A longer list is not pushed by UDP. Lists shrink by a factor of about 30, so it would not fit in a datagram.
+pub const NACOS_UDP_LIST_BYTES_MAX: usize = 3 << 20;
+/// The number of lists whose UDP push a core keeps for their other subscribers.
+pub const NACOS_UDP_LISTS_MAX: usize = 4;

@@ -36,6 +36,7 @@ use rollcall_core::gateway_table::{ConnectionChange, GatewayEffect, GatewayTable
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId, Interner, Name};
+use rollcall_core::protocol::nacos::datagram::DatagramEncoder;
 use rollcall_core::protocol::nacos::{Visibility, response};
 use rollcall_core::session::queries::TransportInfo;
 use rollcall_core::support::tables::Seed;
@@ -83,6 +84,7 @@ pub struct Gateway {
     pub(crate) wake_handle: WakeHandle,
     pub(crate) admission: Arc<Admission>,
     pub(crate) names: RefCell<Interner>,
+    pub(crate) datagrams: RefCell<DatagramEncoder>,
     /// Sends requests to the control executor.
     pub control: ControlClient,
     visibility: Visibility,
@@ -143,6 +145,7 @@ impl Gateway {
             guard: Rc::new(RefCell::new(guard)),
             access,
             established: RefCell::default(),
+            datagrams: RefCell::default(),
             keys_version: Cell::default(),
             table: RefCell::new(Table::new(CoreClock::now(), outlets, options)),
             due_at: Cell::default(),

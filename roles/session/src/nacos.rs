@@ -202,6 +202,7 @@ impl Nacos {
         self.gateway.close_stalled();
         self.gateway.retry_config_notifications(now);
         self.config_queries.clear();
+        self.gateway.datagrams.take();
     }
 
     /// Restarts the gRPC server's timers after a stall of this core.

@@ -1,7 +1,4 @@
 //! Compresses a long list once for all gRPC clients of a core, a slice in each turn.
-//!
-//! Each push begins with bytes of its own. They go into a stored deflate block (RFC 1951) ahead of the shared
-//! blocks, because some clients read only the first member of a gzip stream (RFC 1952).
 
 use std::cell::OnceCell;
 use std::collections::VecDeque;
@@ -9,24 +6,16 @@ use std::io::Write as _;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use crc32fast::Hasher;
-use flate2::Compression;
-use flate2::write::DeflateEncoder;
 
+use crate::encoding::gzip::{BlockWriter, GzipTrailer, SharedBlocks};
 use crate::limits;
 use crate::protocol::nacos::GrpcMessage;
 
-/// A gzip header without options, and the first byte of a stored block that is not the last.
-const START: [u8; 11] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff, 0];
-
-/// The checksum and the length that end a gzip stream.
-pub(super) type GzipTrailer = [u8; 8];
-
-/// A list that is compressed, or will be. It stays without blocks if they would be no shorter.
+/// A list that is compressed, or will be. It stays without blocks if they would be longer.
 #[derive(Debug)]
 pub(super) struct CompressedList {
     source: Bytes,
-    blocks: OnceCell<Option<(Bytes, Hasher)>>,
+    blocks: OnceCell<Option<SharedBlocks>>,
 }
 
 impl CompressedList {
@@ -36,22 +25,10 @@ impl CompressedList {
 
     /// The gzip stream of `own` followed by the list.
     pub(super) fn after(&self, own: &[u8]) -> Option<(GrpcMessage, GzipTrailer)> {
-        let (blocks, of_list) = self.blocks.get()?.as_ref()?;
-        let len = u16::try_from(own.len()).ok()?;
-        let mut checksum = Hasher::new();
-        checksum.update(own);
-        checksum.combine(of_list);
-        let total = (own.len() + self.source.len()) as u64;
-        let message = GrpcMessage {
-            own: [&START[..], &len.to_le_bytes(), &(!len).to_le_bytes(), own]
-                .concat()
-                .into(),
-            shared: blocks.clone(),
-        };
-        Some((
-            message,
-            (total << 32 | u64::from(checksum.finalize())).to_le_bytes(),
-        ))
+        let blocks = self.blocks.get()?.as_ref()?;
+        let (head, trailer) = blocks.frame(own)?;
+        let (own, shared) = (head.into(), blocks.bytes.clone());
+        Some((GrpcMessage { own, shared }, trailer))
     }
 }
 
@@ -67,8 +44,7 @@ pub struct ListCompressor {
 
 #[derive(Debug)]
 struct Progress {
-    encoder: DeflateEncoder<Vec<u8>>,
-    checksum: Hasher,
+    encoder: BlockWriter,
     rest: Bytes,
 }
 
@@ -119,22 +95,18 @@ impl ListCompressor {
             && let Some(list) = self.waiting.front()
         {
             let mut progress = self.progress.take().unwrap_or_else(|| Progress {
-                encoder: DeflateEncoder::new(Vec::new(), Compression::fast()),
-                checksum: Hasher::new(),
+                encoder: BlockWriter::new(list.source.len()),
                 rest: list.source.clone(),
             });
             let slice = progress.rest.split_to(budget.min(progress.rest.len()));
             budget -= slice.len();
-            progress.checksum.update(&slice);
             let written = progress.encoder.write_all(&slice);
             if written.is_ok() && !progress.rest.is_empty() {
                 self.progress = Some(progress);
                 break;
             }
-            let blocks = written.and_then(|()| progress.encoder.finish()).ok();
-            let blocks = blocks.filter(|it| it.len() < list.source.len());
             list.blocks
-                .get_or_init(|| blocks.map(|it| (it.into(), progress.checksum)));
+                .get_or_init(|| written.ok().and_then(|()| progress.encoder.finish()));
             self.finished.extend(self.waiting.pop_front());
         }
         self.finished.len() > before

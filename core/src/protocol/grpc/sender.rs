@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 
+use crate::encoding::gzip::GzipTrailer;
 use crate::limits;
 use crate::machine::Instant;
 use crate::protocol::nacos::GrpcMessage;
@@ -12,7 +13,7 @@ use crate::protocol::nacos::GrpcMessage;
 use super::GrpcOutput;
 use super::calls::{Call, CallPhase, CallTable, IDLE_CAPACITY, SendWindow};
 use super::frame::{self, DATA, END_STREAM, PAYLOAD_BYTES_MAX, WINDOW_INITIAL};
-use super::gzip::{CompressedList, GzipTrailer};
+use super::gzip::CompressedList;
 use super::memory::{GrpcMemory, HeldBytes, UnsentBytes};
 use super::message::PREFIX_BYTES;
 use super::response::ResponseEncoder;

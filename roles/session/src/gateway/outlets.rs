@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_channel::oneshot;
 use rollcall_core::gateway_table::{GatewayHost, ListUpdate};
 use rollcall_core::model::names::ConnectId;
-use rollcall_core::protocol::nacos::{datagram, response, service_info};
+use rollcall_core::protocol::nacos::{response, service_info};
 use rollcall_core::support::tables::{Seed, SeededMap};
 use rollcall_io::datagrams::ConnectedUdpSocket;
 use rollcall_io::http::HttpRequest;
@@ -119,7 +119,10 @@ impl Gateway {
                     .send(response::notify(number, list.json), Some(number));
             }
             Some(Outlet::Udp { socket, .. }) => {
-                let message = datagram::encode_push(number, &service_info::standalone(&list.json));
+                let message = self
+                    .datagrams
+                    .borrow_mut()
+                    .encode(number, &service_info::standalone(&list.json));
                 if message.is_some_and(|message| socket.send(&message).is_ok()) {
                     return self.table.borrow_mut().on_sent(id, number);
                 }
