@@ -162,7 +162,14 @@ fn a_late_deregistration_spares_a_client_that_has_registered_again() {
 
 #[test]
 fn what_registers_at_a_cut_off_node_and_deregisters_elsewhere_stays_gone() {
-    for seed in [69, 82, 202, 234, 239] {
+    for seed in [69, 82, 202, 234, 239, 48_581] {
+        assert_eq!(owners::run_drills(seed, None), Ok(()));
+    }
+}
+
+#[test]
+fn a_registration_or_offer_that_a_partition_has_delayed_revives_nothing() {
+    for seed in [34_441, 36_360] {
         assert_eq!(owners::run_drills(seed, None), Ok(()));
     }
 }

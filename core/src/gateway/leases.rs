@@ -64,6 +64,8 @@ pub struct Leases {
     endings: BTreeMap<u64, Ending>,
     /// The former peers that may return with their leases, and since when they are missing.
     absent: BTreeMap<NodeId, Instant>,
+    /// The wall clock at the latest event.
+    wall_ms: u64,
 }
 
 #[derive(Debug)]
@@ -88,6 +90,7 @@ impl Leases {
             calls: Calls::new(now.wall_ms << 20),
             endings: BTreeMap::new(),
             absent: BTreeMap::new(),
+            wall_ms: now.wall_ms,
         }
     }
 
@@ -311,7 +314,13 @@ impl Leases {
         match message.content {
             LeaseContent::Write(write) => self.on_write(now, call, write, out),
             LeaseContent::Offer(offer) => {
-                let outcome = LeaseContent::Offered(self.table.on_offer(now, call, offer, out));
+                let outcome = LeaseContent::Offered(
+                    if self.table.is_delayed(now, self.wall_ms, call, &offer) {
+                        OfferOutcome::Declined
+                    } else {
+                        self.table.on_offer(now, call, offer, out)
+                    },
+                );
                 out.push(LeaseEffect::respond(me.node, call, outcome));
             }
             response => {
@@ -355,14 +364,36 @@ impl Leases {
                 },
                 LeaseContent::Offered(outcome),
             ) => {
-                if let (Some(_), OfferOutcome::Ended(stamp)) = (&response, outcome) {
-                    self.table.raise_above(&key, stamp);
-                }
-                out.extend(response);
-                self.table.on_offered(now, &key, state, outcome, out);
+                self.on_offered(now, (&key, state), response, outcome, out);
             }
             (call, _) => self.on_unanswered(now, call, out),
         }
+    }
+
+    /// `response` is that of a registration which has waited for this offer.
+    fn on_offered(
+        &mut self,
+        now: Instant,
+        (key, state): (&LeaseKey, SharedState),
+        response: Option<LeaseEffect>,
+        outcome: OfferOutcome,
+        out: &mut Effects,
+    ) {
+        match (response, outcome) {
+            // A fault may have delayed a forwarded registration. If only the clocks differ, its sender still waits, and repeats it.
+            (Some(LeaseEffect::ToNode(sender, mut message)), OfferOutcome::Ended(stamp)) => {
+                message.content =
+                    LeaseContent::Offered(OfferOutcome::Ended(stamp.saturating_add(1)));
+                out.push(LeaseEffect::ToNode(sender, message));
+                return self.table.await_repeat(now, key);
+            }
+            (Some(response), OfferOutcome::Ended(stamp)) => {
+                self.table.raise_above(key, stamp);
+                out.push(response);
+            }
+            (response, _) => out.extend(response),
+        }
+        self.table.on_offered(now, key, state, outcome, out);
     }
 
     fn on_unsent(&mut self, now: Instant, message: &LeaseMessage, out: &mut Effects) {
@@ -454,6 +485,7 @@ impl Machine for Leases {
     type Effect = LeaseEffect;
 
     fn handle(&mut self, now: Now, event: LeaseEvent, out: &mut Vec<LeaseEffect>) {
+        self.wall_ms = now.wall_ms;
         let (stamp, now, first) = (now.wall_ms, now.monotonic + CLOCK_LEAD, out.len());
         match event {
             LeaseEvent::Request {

@@ -81,13 +81,19 @@ impl Deregistration {
                         .deregistered
                         .push(now.monotonic, claim);
                 }
-                if !is_unclaimed && precedence > self.precedence {
+                let seems_newer = !is_unclaimed && precedence > self.precedence;
+                // A session that has just rejoined allows for the clock skew itself.
+                if seems_newer && (session.node == sender.node || !holder.connect_id.is_grpc()) {
                     continue;
                 }
                 let message = ToSession::Deregistered {
                     data_info_id,
                     register_id,
-                    precedence,
+                    precedence: if seems_newer {
+                        self.precedence
+                    } else {
+                        precedence
+                    },
                 };
                 writer
                     .topology

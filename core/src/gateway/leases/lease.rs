@@ -56,6 +56,10 @@ impl Sharing {
         self.attempts = self.attempts.saturating_add(1);
     }
 
+    pub(super) fn postpone(&mut self, until: Instant) {
+        (self.is_in_flight, self.retry_at) = (false, until);
+    }
+
     pub(super) fn reset_backoff(&mut self) {
         (self.attempts, self.retry_at) = (0, Instant::default());
     }
@@ -85,6 +89,8 @@ pub(super) struct Lease {
     pub(super) is_extended: bool,
     /// The client waits for the result of its registration, and cannot renew meanwhile.
     pub(super) is_awaited: bool,
+    /// The node that has forwarded the registration was asked to repeat it.
+    pub(super) awaits_repeat: bool,
     /// Another node may have a different text. Heartbeats raise the stamps of both, so only the
     /// client can tell which is right.
     pub(super) dispute: Option<Box<Dispute>>,
@@ -109,6 +115,7 @@ impl Lease {
             is_overdue: false,
             is_extended: false,
             is_awaited: false,
+            awaits_repeat: false,
             dispute: None,
             publication: Publication::Copy,
             unchecked_renewals: 0,

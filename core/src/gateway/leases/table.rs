@@ -225,7 +225,9 @@ impl LeaseTable {
         // A provider renews by repeating its registration.
         let is_renewal = terms.unhealthy_after.is_none()
             && existing.is_some_and(|it| {
-                it.publication == Publication::Confirmed && it.terms.text == terms.text
+                it.publication == Publication::Confirmed
+                    && it.terms.text == terms.text
+                    && !it.awaits_repeat
             });
         // The other nodes are about to drop this lease, so its client must go there as with a heartbeat.
         let is_sent_on = now < self.sending_on_until && existing.is_some();
@@ -254,7 +256,7 @@ impl LeaseTable {
         self.store.update(&key, |lease| {
             lease.holder = write.caller.clone();
             lease.terms = terms.clone();
-            lease.dispute = None;
+            (lease.dispute, lease.awaits_repeat) = (None, false);
             lease.renew(now, stamp);
             lease.registered_stamp = lease.stamp;
         });
@@ -318,6 +320,7 @@ impl LeaseTable {
                 };
                 lease.renew(now, write.stamp);
                 is_disputed |= is_in_touch && lease.needs_registration(described);
+                is_disputed |= lease.awaits_repeat && described.is_some();
                 shortest_ms = shortest_ms.min(lease.terms.interval_ms);
                 cause
             });
@@ -587,6 +590,22 @@ impl LeaseTable {
         })?
     }
 
+    /// Whether an offer that this node would publish has waited for the end of a partition or a stall. The lease may have
+    /// ended meanwhile, and a new publish would outrank that deregistration.
+    pub(super) fn is_delayed(
+        &self,
+        now: Instant,
+        wall_ms: u64,
+        call: CallId,
+        offer: &LeaseOffer,
+    ) -> bool {
+        let age = Duration::from_millis(wall_ms.saturating_sub(offer.stamp))
+            .saturating_sub(offer.silence);
+        age > Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs())
+            && self.is_healing(now, call.from.node)
+            && self.homes.place(&offer.key.client.subject).is_first
+    }
+
     /// Takes a lease from another node: to publish it if this node is the home, or else as a copy.
     pub(super) fn on_offer(
         &mut self,
@@ -636,6 +655,16 @@ impl LeaseTable {
             self.store.update(&key, |lease| {
                 lease.stamp = lease.stamp.max(ended.saturating_add(1));
                 lease.registered_stamp = lease.stamp;
+            });
+        }
+    }
+
+    /// Delays the next offer, which ends the lease unless its registration is repeated first.
+    pub(super) fn await_repeat(&mut self, now: Instant, key: &LeaseKey) {
+        if let Some(key) = self.store.find(key) {
+            self.store.update(&key, |lease| {
+                lease.awaits_repeat = true;
+                lease.sharing.postpone(now + limits::NACOS_FORWARD_TIMEOUT);
             });
         }
     }

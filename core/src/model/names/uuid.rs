@@ -29,6 +29,17 @@ const VALUES: [u8; 256] = {
     }
     values
 };
+/// The two digits of each byte.
+const DIGIT_PAIRS: [[u8; 2]; 256] = {
+    let mut pairs = [[0; 2]; 256];
+    let mut byte = 0;
+    while byte < pairs.len() {
+        pairs[byte] = [DIGITS[byte >> 4], DIGITS[byte & 0xf]];
+        byte += 1;
+    }
+    pairs
+};
+
 impl Uuid {
     /// Returns a hash that is the same on all nodes.
     pub(super) fn digest(&self) -> u64 {
@@ -80,28 +91,13 @@ impl Uuid {
     }
 
     /// Returns the lowercase hyphenated form.
-    #[inline]
     pub fn text(self) -> [u8; 36] {
-        let digits = hexadecimal(&self.to_bytes());
         let mut text = [b'-'; 36];
-        text[..8].copy_from_slice(&digits[..8]);
-        text[9..13].copy_from_slice(&digits[8..12]);
-        text[14..18].copy_from_slice(&digits[12..16]);
-        text[19..23].copy_from_slice(&digits[16..20]);
-        text[24..].copy_from_slice(&digits[20..]);
+        for (byte, offset) in self.to_bytes().into_iter().zip(DIGIT_OFFSETS) {
+            text[offset..offset + 2].copy_from_slice(&DIGIT_PAIRS[usize::from(byte)]);
+        }
         text
     }
-}
-
-/// Compiles to a few vector instructions, unless it is inlined.
-#[inline(never)]
-fn hexadecimal(bytes: &[u8; 16]) -> [u8; 32] {
-    let digit = |value: u8| value + if value < 10 { b'0' } else { b'a' - 10 };
-    let mut digits = [0; 32];
-    for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(bytes) {
-        *pair = [digit(byte >> 4), digit(byte & 0xf)];
-    }
-    digits
 }
 
 #[cfg(test)]

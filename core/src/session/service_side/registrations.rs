@@ -500,6 +500,7 @@ impl SessionRegistrations {
     pub(super) fn set_incarnation(&mut self, incarnation: u64) {
         // Their clients may have registered or deregistered elsewhere while the cluster ran without this node.
         self.changes.confine();
+        self.graces.on_rejoined();
         let is_unconfirmed = |token| self.changes.contains(token);
         self.ledger.set_incarnation(incarnation, is_unconfirmed);
         self.rejoin_check = Some(RejoinCheck::Unscheduled);

@@ -448,3 +448,24 @@ fn a_resent_deregistration_spares_a_later_registration_whose_heartbeat_has_reach
         assert!(!cluster.published.is_empty());
     }
 }
+
+#[test]
+fn a_registration_with_an_earlier_clock_outranks_a_deregistration_that_its_home_has_missed() {
+    for kills_home in [false, true] {
+        let home = with_provider().1;
+        let mut cluster = TestCluster::new(3);
+        cluster.unlinked = vec![home];
+        cluster.send(other_than(home), delete());
+        cluster.unlinked.clear();
+        cluster.now.wall_ms -= 500;
+
+        let reply = cluster.send(other_than(home), put("one", 300));
+        if kills_home {
+            cluster.kill(home);
+        }
+        cluster.wait(5_000);
+
+        assert!(matches!(reply, LeaseReply::Registered { .. }), "{reply:?}");
+        assert_eq!(cluster.texts(), ["one"]);
+    }
+}

@@ -1,6 +1,6 @@
 //! The closed connections whose publishers stay while their clients reconnect.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::limits;
@@ -11,7 +11,8 @@ use crate::model::names::ConnectId;
 #[derive(Debug)]
 pub(super) struct Graces {
     period: Duration,
-    closed: BTreeSet<ConnectId>,
+    /// The value is true if the node has rejoined the cluster since the connection closed.
+    closed: BTreeMap<ConnectId, bool>,
     /// Those whose grace period runs, by its end.
     running: VecDeque<(Instant, ConnectId)>,
     /// The node is shutting down. Its clients move to other nodes, so no grace period ends.
@@ -22,7 +23,7 @@ impl Graces {
     pub(super) fn new(period: Duration) -> Self {
         Self {
             period,
-            closed: BTreeSet::new(),
+            closed: BTreeMap::new(),
             running: VecDeque::new(),
             is_draining: false,
         }
@@ -33,7 +34,16 @@ impl Graces {
     }
 
     pub(super) fn contains(&self, connection: ConnectId) -> bool {
-        self.closed.contains(&connection)
+        self.closed.contains_key(&connection)
+    }
+
+    pub(super) fn on_rejoined(&mut self) {
+        self.closed.values_mut().for_each(|it| *it = true);
+    }
+
+    /// Whether a connection closed before the node rejoined the cluster.
+    pub(super) fn was_lost(&self, connection: ConnectId) -> bool {
+        self.closed.get(&connection) == Some(&true)
     }
 
     pub(super) fn running(&self) -> impl Iterator<Item = ConnectId> {
@@ -41,7 +51,7 @@ impl Graces {
     }
 
     pub(super) fn begin(&mut self, now: Instant, connection: ConnectId) {
-        self.closed.insert(connection);
+        self.closed.insert(connection, false);
         if self.is_draining {
             return;
         }

@@ -2,6 +2,7 @@
 
 use crate::cluster::exchange::{Removal, Token};
 use crate::history::Cause;
+use crate::limits;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Precedence};
 use crate::session::core_message::CountChange;
@@ -80,7 +81,17 @@ impl SessionRegistrations {
         actions: &mut Vec<RegistrationAction>,
     ) -> Option<Token> {
         let claims = self.ledger.find(service, id)?.claims();
-        let older = claims.filter(|it| through.is_none_or(|through| it.precedence <= through));
+        let older = claims.filter(|it| {
+            through.is_none_or(|through| {
+                // The owner would have ended such a claim while this node was missing.
+                let latest = through
+                    .timestamp
+                    .saturating_add(limits::DEREGISTRATION_SKEW_MS);
+                it.precedence <= through
+                    || it.precedence.timestamp <= latest
+                        && self.graces.was_lost(it.holder.connect_id)
+            })
+        });
         let closed = older
             .map(|it| it.holder.connect_id)
             .filter(|&it| self.graces.contains(it));
