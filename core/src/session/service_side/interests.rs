@@ -11,6 +11,7 @@ mod entries;
 mod idle;
 mod pace;
 mod ref_times;
+mod schedule;
 mod sender;
 mod view;
 mod watched;
@@ -18,8 +19,6 @@ mod watched;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-
-use bytes::Bytes;
 
 use crate::cluster::exchange::{DatumChange, ToData};
 use crate::cluster::resync::VisibleList;
@@ -34,13 +33,13 @@ use crate::support::tables::{Seed, SeededMap};
 
 use super::service_index::ServiceIndex;
 use crate::query::topic::Projection;
-use crate::session::core_message::{ListRead, ToSocket};
+use crate::session::core_message::ToSocket;
 use crate::session::options::SessionOptions;
 use body_cache::BodyCache;
 pub(super) use encoder::ListRules;
 use idle::IdleServices;
 pub(super) use pace::WaitingRead;
-use sender::{BodySender, MissedTopics, Outcome};
+use sender::MissedTopics;
 use view::DatumView;
 use watched::WatchedService;
 
@@ -256,63 +255,6 @@ impl Interests {
         }
     }
 
-    /// Schedules a body for a core that dropped it.
-    pub(super) fn request_body(
-        &mut self,
-        core: CoreId,
-        data_info_id: DataInfoId,
-        projection: Projection,
-    ) {
-        let Some(watched) = self.watched.get_mut(&data_info_id) else {
-            return;
-        };
-        watched.waiting.insert((projection, core));
-        if watched.shown().is_some() {
-            self.mark_changed(data_info_id);
-        }
-    }
-
-    /// The cached body of the owner's current list, if its version is at least `floor`.
-    pub(super) fn look_up(
-        &mut self,
-        now: Instant,
-        core: CoreId,
-        id: &DataInfoId,
-        projection: &Projection,
-        floor: DatumVersion,
-    ) -> Option<Bytes> {
-        let watched = self.watched.get_mut(id)?;
-        let version = watched.view.as_ref()?.projection_version(projection);
-        // A core that has missed this body could push an older one after the response.
-        let is_behind =
-            self.congested.contains_key(&core) || watched.waiting.iter().any(|it| it.1 == core);
-        if version < floor || watched.overlay.is_some() || is_behind {
-            return None;
-        }
-        self.idle.on_used(now, id, watched);
-        watched.bodies.get(projection)?.bytes_of(version)
-    }
-
-    /// Lets a read bypass the pacing of a list. A long poll waits for the next push, if its barrier lasts that long.
-    pub(super) fn on_read(
-        &mut self,
-        now: Instant,
-        id: &DataInfoId,
-        read: &ListRead,
-        waiting: WaitingRead,
-    ) {
-        let body = self
-            .watched
-            .get_mut(id)
-            .and_then(|it| it.bodies.get_mut(&read.projection));
-        if let Some(pace) = body.and_then(|it| it.pace.as_mut())
-            && !(read.is_long_poll && pace.until.since(now) <= limits::READ_BARRIER_TIMEOUT / 2)
-            && pace.add_read(waiting)
-        {
-            self.mark_changed(id.clone());
-        }
-    }
-
     /// Records that a core's last subscriber of a topic left. The body stays cached, so a client
     /// that leaves and rejoins causes no encoding.
     pub(super) fn unwatch(
@@ -412,18 +354,6 @@ impl Interests {
         }
     }
 
-    /// Holds back the bodies for a core whose channel is full.
-    pub(super) fn on_congested(&mut self, core: CoreId) {
-        self.congested.entry(core).or_default();
-    }
-
-    /// Schedules the bodies that a core missed while its channel was full.
-    pub(super) fn on_uncongested(&mut self, core: CoreId) {
-        for (data_info_id, projection) in self.congested.remove(&core).into_iter().flatten() {
-            self.request_body(core, data_info_id, projection);
-        }
-    }
-
     /// Sends the interests in this range of ring hashes to their owners, even if a request is
     /// pending.
     pub(super) fn resend_interests(
@@ -463,68 +393,10 @@ impl Interests {
         stats: &mut Stats,
         actions: &mut Vec<InterestAction>,
     ) {
-        while let Some((at, _)) = self.postponed.first()
-            && *at <= now.monotonic
-            && let Some((_, data_info_id)) = self.postponed.pop_first()
-        {
-            if let Some(watched) = self.watched.get_mut(&data_info_id) {
-                watched.postponed_until = None;
-            }
-            // Bounded by the watched services: each is in `changed` or `postponed` at most once.
-            self.changed.push_back(data_info_id);
-        }
-        while self
-            .held
-            .first()
-            .is_some_and(|(at, _)| *at <= now.monotonic)
-            && let Some((_, id)) = self.held.pop_first()
-        {
-            if self
-                .watched
-                .get(&id)
-                .is_some_and(|it| it.ref_times.is_holding())
-            {
-                self.mark_changed(id);
-            }
-        }
-        while self
-            .resumed
-            .first()
-            .is_some_and(|(at, _)| *at <= now.monotonic)
-            && let Some((_, id)) = self.resumed.pop_first()
-        {
-            self.mark_changed(id);
-        }
-        while let Some(data_info_id) = self.changed.pop_front() {
-            if !self.postpone(now.monotonic, &data_info_id) {
-                self.send_bodies(
-                    now.monotonic,
-                    &data_info_id,
-                    &is_degraded,
-                    rules,
-                    stats,
-                    actions,
-                );
-            }
-        }
+        self.send_due_bodies(now.monotonic, &is_degraded, rules, stats, actions);
         self.cache.evict(&mut self.watched);
         self.retry_unanswered(now.monotonic, &is_degraded, actions);
         self.drop_idle(now.monotonic, &is_degraded, actions);
-    }
-
-    /// Postpones a service whose bodies were sent too recently, unless a core is waiting for one.
-    /// Returns whether it did.
-    fn postpone(&mut self, now: Instant, data_info_id: &DataInfoId) -> bool {
-        let Some(watched) = self.watched.get_mut(data_info_id) else {
-            return false;
-        };
-        let until = watched.merges_until.filter(|until| *until > now);
-        let until = until.filter(|_| watched.waiting.is_empty());
-        if let Some(until) = until {
-            watched.postponed_until = Some(until);
-            self.postponed.insert((until, data_info_id.clone()));
-        }
-        until.is_some()
     }
 
     /// Requests the list of a service, in a version that subscribers accept.
@@ -551,64 +423,6 @@ impl Interests {
             have,
         };
         actions.push(InterestAction::ToOwner(interest));
-    }
-
-    fn mark_changed(&mut self, data_info_id: DataInfoId) {
-        let Some(watched) = self.watched.get_mut(&data_info_id) else {
-            return;
-        };
-        // Bounded by the watched services: each is in `changed` or `postponed` at most once.
-        if !std::mem::replace(&mut watched.is_changed, true) {
-            self.changed.push_back(data_info_id);
-        } else if !watched.waiting.is_empty()
-            && let Some(at) = watched.postponed_until.take()
-        {
-            self.postponed.remove(&(at, data_info_id.clone()));
-            self.changed.push_back(data_info_id);
-        }
-    }
-
-    /// Sends the bodies of a changed service, and schedules those that must wait.
-    fn send_bodies(
-        &mut self,
-        now: Instant,
-        id: &DataInfoId,
-        is_degraded: &dyn Fn(&DataInfoId) -> bool,
-        rules: ListRules<'_>,
-        stats: &mut Stats,
-        actions: &mut Vec<InterestAction>,
-    ) {
-        let Some(watched) = self.watched.get_mut(id) else {
-            return;
-        };
-        let hold = watched
-            .hold_nacos_lists(now, rules.meta)
-            .filter(|_| !is_degraded(id));
-        if let Some(hold) = hold {
-            hold.schedule(id, &mut self.held, actions);
-        }
-        let sender = BodySender {
-            now,
-            id,
-            rules,
-            is_degraded,
-            holds_nacos_lists: hold.is_some(),
-            cache: &mut self.cache,
-            congested: &mut self.congested,
-            stats,
-            actions,
-            outcome: Outcome::default(),
-        };
-        let outcome = sender.send(watched);
-        if let Some(at) = outcome.resumes_at {
-            // Bounded by the projections of the watched services: each adds the same time until that has come.
-            self.resumed.insert((at, id.clone()));
-        }
-        if outcome.is_merging
-            && let Some(until) = watched.defer_until_merged()
-        {
-            self.postponed.insert((until, id.clone()));
-        }
     }
 
     fn retry_unanswered(

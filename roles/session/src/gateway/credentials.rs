@@ -44,12 +44,7 @@ impl Gateway {
         let of_key = key.map(|(name, secret)| Credential::Password(name, secret));
         let credentials = login_credentials(&presented).chain(of_key);
         for credential in credentials.filter(|_| !guard.is_open()) {
-            let principal = self.node_guard().authenticate(
-                &guard,
-                &mut self.established.borrow_mut(),
-                peer.ip(),
-                credential,
-            )?;
+            let principal = self.authenticate(peer, credential)?;
             if principal.is_some() {
                 return Ok(caller(principal, false));
             }
@@ -68,6 +63,16 @@ impl Gateway {
         Ok(caller(principal, is_operator))
     }
 
+    fn authenticate(
+        &self,
+        peer: SocketAddr,
+        credential: Credential<'_>,
+    ) -> Result<Option<Principal>, Refusal> {
+        let established = &mut self.established.borrow_mut();
+        self.node_guard()
+            .authenticate(&self.guard.borrow(), established, peer.ip(), credential)
+    }
+
     /// Exchanges the name and the secret of a key for a token that expires.
     pub(crate) fn log_in(
         &self,
@@ -80,12 +85,7 @@ impl Gateway {
             return Ok(OPEN_TOKEN.to_owned());
         }
         let credential = Credential::Password(name, password);
-        let principal = self.node_guard().authenticate(
-            &guard,
-            &mut self.established.borrow_mut(),
-            peer.ip(),
-            credential,
-        )?;
+        let principal = self.authenticate(peer, credential)?;
         let token =
             principal.and_then(|_| guard.keys().log_in(name, password, Clock::now().wall_ms));
         let wrong = "unknown user or wrong password; use an access key name as the user and its secret as the password";
