@@ -244,7 +244,7 @@ impl Publisher {
 
     /// Returns whether the two publishers look identical to a subscriber.
     pub fn looks_the_same_as(&self, other: &Self) -> bool {
-        self.zone == other.zone && self.boxes == other.boxes
+        self.boxes == other.boxes && self.zone == other.zone
     }
 }
 
@@ -285,20 +285,28 @@ impl ZoneEntry {
         }
     }
 
-    fn sort_key(&self) -> (u64, &RegisterId) {
-        (self.sort_prefix, &self.publisher.register_id)
+    #[inline]
+    fn compare(&self, prefix: u64, id: &RegisterId) -> Ordering {
+        if self.sort_prefix == prefix {
+            return self.publisher.register_id.cmp(id);
+        }
+        if self.sort_prefix < prefix {
+            Ordering::Less
+        } else {
+            Ordering::Greater
+        }
     }
 
     /// Returns a function that compares an entry with this id.
     fn order_for(register_id: &RegisterId) -> impl Fn(&Self) -> Ordering {
-        let key = (register_id.sort_prefix(), register_id);
-        move |entry| entry.sort_key().cmp(&key)
+        let prefix = register_id.sort_prefix();
+        move |entry| entry.compare(prefix, register_id)
     }
 }
 
 impl Ord for ZoneEntry {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.sort_key().cmp(&other.sort_key())
+        self.compare(other.sort_prefix, &other.publisher.register_id)
     }
 }
 

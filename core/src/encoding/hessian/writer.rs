@@ -255,15 +255,19 @@ impl<'o> Writer<'o> {
         self.characters(name);
     }
 
-    #[inline]
+    #[inline(always)]
     fn last_chunk_head(&mut self, units: usize) {
         match u8::try_from(units) {
             Ok(short @ 0..=31) => self.out.push(short),
-            _ => {
-                self.out.push(b'S');
-                self.length16(units);
-            }
+            Ok(medium) => self.raw(&[b'S', 0, medium]),
+            Err(_) => self.long_chunk_head(units),
         }
+    }
+
+    #[cold]
+    fn long_chunk_head(&mut self, units: usize) {
+        self.out.push(b'S');
+        self.length16(units);
     }
 
     fn characters(&mut self, text: &str) {

@@ -72,37 +72,38 @@ impl<'a> Head<'a> {
     #[inline(always)]
     pub fn begin(&self, out: &mut Vec<u8>) -> Begun {
         let start = out.len();
+        // The fields of fixed size are appended together, because each append checks the capacity.
+        out.extend_from_slice(&[0; FIXED_LEN_MAX]);
+        let (fixed, mut len) = (&mut out[start..start + FIXED_LEN_MAX], 0);
+        let mut put = |bytes: &[u8]| {
+            fixed[len..len + bytes.len()].copy_from_slice(bytes);
+            len += bytes.len();
+        };
         match self.protocol {
-            Protocol::V1 => out.push(1),
-            Protocol::V2Plain => out.extend_from_slice(&[2, 1]),
-            Protocol::V2 { .. } => out.extend_from_slice(&[2, 2]),
+            Protocol::V1 => put(&[1]),
+            Protocol::V2Plain => put(&[2, 1]),
+            Protocol::V2 { .. } => put(&[2, 2]),
         }
-        // Fields of fixed size are appended together, because each append checks the capacity.
-        let mut command = [self.kind.type_byte(), 0, 0, COMMAND_VERSION, 0, 0, 0, 0, 0];
-        command[1..3].copy_from_slice(&self.kind.command().to_be_bytes());
-        command[4..8].copy_from_slice(&self.request_id.to_be_bytes());
-        command[8] = self.codec;
-        out.extend_from_slice(&command);
+        let [high, low] = self.kind.command().to_be_bytes();
+        put(&[self.kind.type_byte(), high, low, COMMAND_VERSION]);
+        put(&self.request_id.to_be_bytes());
         match self.protocol {
-            Protocol::V1 => {}
-            v2 => out.push(v2.has_crc().into()),
+            Protocol::V1 => put(&[self.codec]),
+            v2 => put(&[self.codec, v2.has_crc().into()]),
         }
         match self.kind {
             Kind::Request { timeout_ms }
             | Kind::OneWay { timeout_ms }
-            | Kind::Heartbeat { timeout_ms } => {
-                out.extend_from_slice(&timeout_ms.to_be_bytes());
-            }
+            | Kind::Heartbeat { timeout_ms } => put(&timeout_ms.to_be_bytes()),
             Kind::Response { status } | Kind::HeartbeatAck { status } => {
-                out.extend_from_slice(&status.code().to_be_bytes());
+                put(&status.code().to_be_bytes())
             }
         }
         let class_len =
             u16::try_from(self.class.len()).expect("class names are constants of a few bytes");
+        put(&class_len.to_be_bytes());
         // The header is empty, and the content's length is set later.
-        let mut lengths = [0; CLASS_LEN_LEN + HEADER_LEN_LEN + CONTENT_LEN_LEN];
-        lengths[..CLASS_LEN_LEN].copy_from_slice(&class_len.to_be_bytes());
-        out.extend_from_slice(&lengths);
+        out.truncate(start + len + HEADER_LEN_LEN + CONTENT_LEN_LEN);
         out.extend_from_slice(self.class.as_bytes());
         let content_len_at = out.len() - self.class.len() - CONTENT_LEN_LEN;
         Begun {
@@ -128,7 +129,8 @@ pub fn write_heartbeat_ack(out: &mut Vec<u8>, heartbeat: &Frame<'_>) {
 
 /// The version of the command, which every receiver ignores.
 const COMMAND_VERSION: u8 = 1;
-const CLASS_LEN_LEN: usize = 2;
+/// The length of the fields before the class name, in a request of protocol 2.
+const FIXED_LEN_MAX: usize = 24;
 const HEADER_LEN_LEN: usize = 2;
 const CONTENT_LEN_LEN: usize = 4;
 

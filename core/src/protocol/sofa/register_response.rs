@@ -19,6 +19,15 @@ pub const CLASS: &str = "com.alipay.sofa.registry.core.model.RegisterResponse";
 const FIELDS: &[&str] = &["success", "registId", "version", "refused", "message"];
 const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CLASS, FIELDS);
 
+/// The definition, the start of an object of that class, and `true`.
+const SUCCESS_START: [u8; DEFINITION.len() + 3] = {
+    let mut start = [0; _];
+    let (definition, rest) = start.split_at_mut(DEFINITION.len());
+    definition.copy_from_slice(&DEFINITION);
+    rest.copy_from_slice(b"o\x90T");
+    start
+};
+
 /// The result of a registration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RegisterResponse<'a> {
@@ -68,9 +77,7 @@ impl<'a> RegisterResponse<'a> {
 /// Appends the content of a success, as [`RegisterResponse::encode`] does. `message` is ASCII.
 pub(crate) fn write_success(id: &RegisterId, version: i64, message: &str, out: &mut Vec<u8>) {
     let mut writer = Writer::new(out);
-    writer.raw(&DEFINITION);
-    writer.object(0);
-    writer.boolean(true);
+    writer.raw(&SUCCESS_START);
     match id {
         RegisterId::Uuid(uuid) => writer.ascii(&uuid.text()),
         RegisterId::Text(text) => writer.text(text),

@@ -60,6 +60,7 @@ impl ClientConnection {
         self.subscriptions < limits::REGISTRATIONS_PER_CONNECTION_MAX
     }
 
+    #[inline]
     pub(super) fn remember_home(&mut self, home: CoreId) {
         self.homes.insert(home);
     }
@@ -69,12 +70,14 @@ impl ClientConnection {
         self.apps.last.as_ref()
     }
 
+    #[inline]
     pub(super) fn remember_zone(&mut self, zone: &Name) {
         if !zone.is_empty() && self.zone.as_ref() != Some(zone) {
             self.zone = Some(Name::clone(zone));
         }
     }
 
+    #[inline]
     pub(super) fn remember_app(&mut self, app: &Name) {
         if self.apps.last.as_ref() != Some(app)
             && let Some(previous) = self.apps.last.replace(Name::clone(app))

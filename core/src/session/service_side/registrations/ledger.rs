@@ -33,8 +33,12 @@ pub(in crate::session) const PREFETCH_BATCH: usize = 16;
 fn prefetch_bytes(bytes: &[u8]) {
     const LINE_BYTES: usize = 64;
     const LINES_MAX: usize = 8;
-    let lines = bytes.iter().step_by(LINE_BYTES).take(LINES_MAX);
-    black_box(lines.chain(bytes.last()).fold(0, |all, byte| all | byte));
+    let (mut all, mut offset) = (bytes.last().copied().unwrap_or(0), 0);
+    while offset < bytes.len().min(LINES_MAX * LINE_BYTES) {
+        all |= bytes[offset];
+        offset += LINE_BYTES;
+    }
+    black_box(all);
 }
 
 /// A registration that is about to be handled.
