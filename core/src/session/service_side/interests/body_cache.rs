@@ -50,6 +50,7 @@ impl BodyCache {
                 self.bytes -= previous.len();
                 *previous = CachedBody {
                     pace: previous.pace.take(),
+                    read_floor: previous.read_floor,
                     ..body
                 };
             }

@@ -65,8 +65,14 @@ impl Interests {
             .watched
             .get_mut(id)
             .and_then(|it| it.bodies.get_mut(&read.projection));
-        if let Some(pace) = body.and_then(|it| it.pace.as_mut())
-            && !(read.is_long_poll && pace.until.since(now) <= limits::READ_BARRIER_TIMEOUT / 2)
+        let Some(body) = body else {
+            return;
+        };
+        let Some(pace) = &mut body.pace else {
+            body.read_floor = body.read_floor.max(waiting.floor);
+            return;
+        };
+        if !(read.is_long_poll && pace.until.since(now) <= limits::READ_BARRIER_TIMEOUT / 2)
             && pace.add_read(waiting)
         {
             self.mark_changed(id.clone());
@@ -196,4 +202,68 @@ impl Interests {
 fn pop_due(services: &mut BTreeSet<(Instant, DataInfoId)>, now: Instant) -> Option<DataInfoId> {
     services.first().filter(|(at, _)| *at <= now)?;
     services.pop_first().map(|(_, id)| id)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::meta::MetaState;
+    use crate::model::publisher::Publisher;
+    use crate::session::SessionOptions;
+    use crate::session::core_message::ToSocket;
+    use crate::support::tables::Seed;
+
+    #[test]
+    fn a_read_is_not_paced_if_its_list_becomes_long_while_it_waits() {
+        let (options, meta) = (SessionOptions::default(), MetaState::default());
+        let rules = ListRules {
+            options: &options,
+            meta: &meta,
+            overrides: None,
+        };
+        let (id, core, start) = (DataInfoId::new("s", "", "G"), CoreId(0), Instant::default());
+        let version = |number: u64| (0..number).fold(DatumVersion::UNKNOWN, |it, _| it.successor());
+        let is_sent = |interests: &mut Interests, number, bytes| {
+            let (list, mut actions) = (
+                vec![Arc::new(Publisher::sample(&[&"x".repeat(bytes)]))],
+                Vec::new(),
+            );
+            interests.on_snapshot(id.clone(), version(number), list, &mut actions);
+            interests.send_due_bodies(
+                start + Duration::from_millis(10 * number),
+                &|_| false,
+                rules,
+                &mut Stats::default(),
+                &mut actions,
+            );
+            matches!(
+                actions[..],
+                [InterestAction::ToSocket(_, ToSocket::Body { .. })]
+            )
+        };
+        let mut interests = Interests::new(Seed(1), &options);
+        interests.watch(start, core, id.clone(), Projection::Json, &mut Vec::new());
+        assert!(is_sent(&mut interests, 1, 1));
+
+        let read = ListRead {
+            projection: Projection::Json,
+            is_long_poll: false,
+        };
+        interests.on_read(
+            start,
+            &id,
+            &read,
+            WaitingRead {
+                core,
+                number: 1,
+                floor: version(3),
+            },
+        );
+
+        let sent = [2, 3, 4].map(|it| is_sent(&mut interests, it, limits::PACED_LIST_BYTES_MIN));
+        assert_eq!(sent, [true, true, false]);
+    }
 }

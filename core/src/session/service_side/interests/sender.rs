@@ -178,7 +178,7 @@ impl BodySender<'_> {
         // A degraded list shows a change before its client is answered.
         let is_paced = |pace: &&Pace| {
             self.now < pace.until
-                && pace.released < newest
+                && (previous.read_floor..newest).contains(&pace.released)
                 && !lists.is_overlay
                 && !(self.is_degraded)(self.id)
         };

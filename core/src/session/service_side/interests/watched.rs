@@ -52,6 +52,8 @@ pub(super) struct CachedBody {
     pub(super) uncompressed_bytes: usize,
     /// `None` for a short list.
     pub(super) pace: Option<Box<Pace>>,
+    /// The highest version that a read has waited for while the list was short. Pacing starts after it.
+    pub(super) read_floor: DatumVersion,
 }
 
 impl WatchedService {
@@ -118,6 +120,7 @@ impl CachedBody {
             bytes: Some(bytes),
             uncompressed_bytes,
             pace: None,
+            read_floor: DatumVersion::UNKNOWN,
         }
     }
 
