@@ -150,7 +150,9 @@ fn a_provider_outlasts_a_lost_renewal_and_a_deregistration_that_only_its_copy_re
 
 #[test]
 fn a_deregistration_in_the_middle_of_a_failover_is_final() {
-    for seed in [6, 37, 53, 112, 124, 145, 209, 503, 707, 15_655] {
+    for seed in [
+        6, 37, 53, 112, 124, 145, 209, 503, 707, 15_655, 60_087, 61_425, 71_443,
+    ] {
         assert_eq!(owners::run_drills(seed, None), Ok(()));
     }
 }
@@ -162,7 +164,7 @@ fn a_late_deregistration_spares_a_client_that_has_registered_again() {
 
 #[test]
 fn what_registers_at_a_cut_off_node_and_deregisters_elsewhere_stays_gone() {
-    for seed in [69, 82, 202, 234, 239, 48_581] {
+    for seed in [69, 82, 202, 234, 239, 48_581, 60_650, 60_651, 60_822] {
         assert_eq!(owners::run_drills(seed, None), Ok(()));
     }
 }

@@ -353,7 +353,11 @@ impl Leases {
                 Call::Forwarded { ticket, .. } | Call::Local { ticket },
                 LeaseContent::Written(reply),
             ) => out.push(LeaseEffect::Reply(ticket, Ok(reply))),
-            (Call::End { ticket, .. }, LeaseContent::Written(reply)) => {
+            (Call::End { ticket, write, .. }, LeaseContent::Written(reply)) => {
+                // The home may have restarted. Its previous process's registration is then in its grace period.
+                if let Some(ending) = ticket.and_then(|it| self.endings.get_mut(&it)) {
+                    ending.has_missed_node |= write.is_for_home && reply == LeaseReply::Unknown;
+                }
                 self.on_end_settled(ticket, reply == LeaseReply::Ended, out);
             }
             (

@@ -64,6 +64,7 @@ struct WaitingHint {
     cause: Cause,
     /// It explains two changes. A lease that two nodes publish expires on both at the same time.
     is_doubled: bool,
+    at: Instant,
 }
 
 impl CauseHints {
@@ -79,7 +80,14 @@ impl CauseHints {
         let CauseHint { key, cause } = hint;
         let is_doubled = matches!(cause, Cause::HeartbeatTimeout | Cause::Moved)
             && self.recent.contains_key(&key);
-        self.recent.insert(key, WaitingHint { cause, is_doubled });
+        self.recent.insert(
+            key,
+            WaitingHint {
+                cause,
+                is_doubled,
+                at: now,
+            },
+        );
     }
 
     #[inline]
@@ -93,11 +101,15 @@ impl CauseHints {
         if self.is_empty() {
             return None;
         }
-        self.take_key(now, kind.key(service, id))
+        let hint = self.take_key(now, kind.key(service, id))?;
+        // Its removal went to the next owner. It must not make a later deregistration look like a handover.
+        let is_stale = matches!(kind, HintKind::Removal)
+            && now.since(hint.at) > limits::HISTORY_REMOVAL_CAUSE_TTL;
+        (!is_stale).then_some(hint.cause)
     }
 
     #[cold]
-    fn take_key(&mut self, now: Instant, key: u64) -> Option<Cause> {
+    fn take_key(&mut self, now: Instant, key: u64) -> Option<WaitingHint> {
         if now >= self.rotates_at {
             self.rotate(now);
         }
@@ -105,7 +117,7 @@ impl CauseHints {
         if std::mem::take(&mut hint.is_doubled) {
             self.recent.insert(key, hint);
         }
-        Some(hint.cause)
+        Some(hint)
     }
 
     fn rotate(&mut self, now: Instant) {

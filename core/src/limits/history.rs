@@ -30,6 +30,8 @@ pub const HISTORY_QUOTA_COUNTERS: usize = 16_384;
 pub const HISTORY_VALUES_MAX: usize = 16;
 /// A cause waits for its change at least this long, which outlasts the longest list protection.
 pub const HISTORY_CAUSE_TTL: Duration = Duration::from_secs(65);
+/// How long the cause of a removal waits for it. It is sent just before, but a takeover can hold the removal back.
+pub const HISTORY_REMOVAL_CAUSE_TTL: Duration = Duration::from_secs(15);
 /// A core remembers at least this many waiting causes, and at most twice as many.
 pub const HISTORY_CAUSES_MAX: usize = 32_768;
 /// The rows that a query returns unless it asks for another number.

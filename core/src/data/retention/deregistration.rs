@@ -21,6 +21,7 @@ pub(in crate::data) struct Deregistration {
     service: DataInfoId,
     id: RegisterId,
     precedence: Precedence,
+    is_grpc: bool,
 }
 
 impl Deregistration {
@@ -37,7 +38,52 @@ impl Deregistration {
             service: service.clone(),
             id: id.clone(),
             precedence: removal.precedence,
+            is_grpc: removal.holder.connect_id.is_grpc(),
         })
+    }
+
+    /// Hides what the client has registered at a node that is cut off, when that node returns.
+    fn hide_claims_before<T: Topology>(
+        &self,
+        wall_ms: u64,
+        writer: &mut ShardWriter<'_, T>,
+        now: Now,
+    ) {
+        writer.state.tombstones.insert(
+            now.monotonic,
+            &self.service,
+            &self.id,
+            Precedence::unversioned_at(wall_ms),
+        );
+    }
+
+    /// The same for a claim that only the clock skew makes newer than the removed one. A lease sends an unclaimed removal for that.
+    fn hide_skewed_claims<T: Topology>(&self, writer: &mut ShardWriter<'_, T>, now: Now) {
+        if self.is_grpc
+            && now.monotonic < writer.state.retention.cluster_graces.return_expected_until
+            && self.is_gone(writer)
+        {
+            self.hide_claims_before(
+                now.wall_ms.min(self.latest_timestamp().unsigned_abs()),
+                writer,
+                now,
+            );
+        }
+    }
+
+    /// The highest timestamp that an earlier claim can have.
+    fn latest_timestamp(&self) -> i64 {
+        self.precedence
+            .timestamp
+            .saturating_add(limits::DEREGISTRATION_SKEW_MS)
+    }
+
+    fn is_gone<T: Topology>(&self, writer: &ShardWriter<'_, T>) -> bool {
+        writer
+            .state
+            .datums
+            .get(&self.service)
+            .is_none_or(|it| it.claims_to(&self.id).next().is_none())
     }
 
     /// Removes the claims of sessions that are down. Any other session knows its connections, and decides itself.
@@ -51,19 +97,11 @@ impl Deregistration {
         let datum = writer.state.datums.get(&self.service).into_iter();
         let claims = datum.flat_map(|it| it.claims_to(&self.id));
         let is_unclaimed = self.precedence == Precedence::UNCLAIMED;
-        let latest = self
-            .precedence
-            .timestamp
-            .saturating_add(limits::DEREGISTRATION_SKEW_MS);
+        let latest = self.latest_timestamp();
         let older = claims.filter(|it| is_unclaimed || it.precedence.timestamp <= latest);
         let older = Vec::from_iter(older.map(|it| (it.holder, it.precedence)));
         if T::IS_CLUSTER && is_unclaimed {
-            // This hides what the client has registered at a node that is cut off, when that node returns.
-            let tombstone = Precedence::unversioned_at(now.wall_ms);
-            writer
-                .state
-                .tombstones
-                .insert(now.monotonic, &self.service, &self.id, tombstone);
+            self.hide_claims_before(now.wall_ms, writer, now);
         }
         for (holder, precedence) in older {
             let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
@@ -102,9 +140,11 @@ impl Deregistration {
                 claim.end(writer, now);
             }
         }
+        if T::IS_CLUSTER && !is_unclaimed {
+            self.hide_skewed_claims(writer, now);
+        }
         // Only the owner knows that the instance is gone everywhere, so that its overrides can end.
-        let datum = writer.state.datums.get(&self.service);
-        if is_unclaimed && datum.is_none_or(|it| it.claims_to(&self.id).next().is_none()) {
+        if is_unclaimed && self.is_gone(writer) {
             let message = ToSession::Deregistered {
                 data_info_id: self.service,
                 register_id: self.id,

@@ -54,6 +54,8 @@ impl GraceGroup {
 pub(super) struct GracePeriods {
     deadlines: BTreeMap<GraceGroup, Instant>,
     replayed: Option<ReplayedGrace>,
+    /// Until when a lost session may return with the claims that it has accepted meanwhile.
+    pub(super) return_expected_until: Instant,
 }
 
 /// How long publishers stay listed without a live session.
@@ -82,6 +84,7 @@ impl GracePeriods {
 
     /// Starts the grace periods of a session that has left the table.
     pub(super) fn on_lost(&mut self, now: Instant, session: &SessionNode, grace: Duration) {
+        self.return_expected_until = now + limits::MISSING_NODE_TTL;
         for is_grpc in [false, true] {
             let group = GraceGroup {
                 node: session.node,

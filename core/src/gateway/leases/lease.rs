@@ -87,6 +87,8 @@ pub(super) struct Lease {
     pub(super) is_overdue: bool,
     /// The timers were restarted since the last renewal.
     pub(super) is_extended: bool,
+    /// The node has sent its clients away since the last renewal. Set when a deadline is due.
+    pub(super) is_sent_away: bool,
     /// The client waits for the result of its registration, and cannot renew meanwhile.
     pub(super) is_awaited: bool,
     /// The node that has forwarded the registration was asked to repeat it.
@@ -114,6 +116,7 @@ impl Lease {
             renewed_at: Instant::default(),
             is_overdue: false,
             is_extended: false,
+            is_sent_away: false,
             is_awaited: false,
             awaits_repeat: false,
             dispute: None,
@@ -263,7 +266,10 @@ impl Lease {
             self.is_overdue && !is_late,
             self.terms.text != offer.terms.text,
         );
-        self.registered_stamp = self.registered_stamp.max(offer.stamp);
+        // An offer that only returns this node's state is no registration.
+        if offer.stamp != self.stamp {
+            self.registered_stamp = self.registered_stamp.max(offer.stamp);
+        }
         // A renewal counts whatever the clocks show.
         self.renewed_at = self.renewed_at.max(now - offer.silence);
         self.is_overdue &= is_late;

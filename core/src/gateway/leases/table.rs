@@ -530,11 +530,13 @@ impl LeaseTable {
         let (is_stopping, peer_lost_at) = (self.is_stopping, self.peer_lost_at);
         let step = self.store.update(&key, |lease| {
             lease.renewed_at = lease.renewed_at.max(stalled_at);
+            lease.is_sent_away =
+                lease.renewed_at < moving_until || lease.is_extended && lease.is_sent_away;
             lease.extend_once(peer_lost_at);
             let silence = now.since(lease.renewed_at);
             let is_late = lease.terms.unhealthy_after.is_some_and(|it| silence >= it);
             // The renewals go to another node, and an unhealthy registration would hide that one's.
-            let has_moved = lease.is_misplaced() || lease.renewed_at < moving_until;
+            let has_moved = lease.is_misplaced() || lease.is_sent_away;
             let takes_over = lease.is_copy() && lease.placement.is_first;
             let is_newly_late = is_late && !lease.is_copy() && !lease.is_overdue;
             if silence >= lease.terms.removed_after
