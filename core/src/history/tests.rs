@@ -355,20 +355,22 @@ fn a_removal_is_attributed_to_the_nearest_command_of_its_kind() {
 #[test]
 fn a_hint_explains_one_change_and_expires() {
     let (service, id) = (DataInfoId::new("s", "", ""), RegisterId::new("id"));
-    let hint = CauseHint::new(HintKind::Removal, &service, &id, Cause::Operator);
-    let mut hints = CauseHints::default();
     let at = |seconds| Instant(1) + Duration::from_secs(seconds);
+    for (kind, kept_s, expired_s) in [(HintKind::Held, 70, 230), (HintKind::Removal, 15, 16)] {
+        let hint = CauseHint::new(kind, &service, &id, Cause::Operator);
+        let mut hints = CauseHints::default();
 
-    hints.insert(at(0), hint);
-    assert_eq!(hints.take(at(1), HintKind::Update, &service, &id), None);
-    assert_eq!(
-        hints.take(at(70), HintKind::Removal, &service, &id),
-        Some(Cause::Operator)
-    );
-    assert!(hints.is_empty());
+        hints.insert(at(0), hint);
+        assert_eq!(hints.take(at(1), HintKind::Update, &service, &id), None);
+        assert_eq!(
+            hints.take(at(kept_s), kind, &service, &id),
+            Some(Cause::Operator)
+        );
+        assert!(hints.is_empty());
 
-    hints.insert(at(70), hint);
-    assert_eq!(hints.take(at(300), HintKind::Removal, &service, &id), None);
+        hints.insert(at(70), hint);
+        assert_eq!(hints.take(at(70 + expired_s), kind, &service, &id), None);
+    }
 }
 
 #[test]

@@ -1,0 +1,161 @@
+//! Passes leases to their homes and to the nodes that keep their copies.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::gateway::leases::key::LeaseKey;
+use crate::gateway::leases::lease::{Lease, Publication, SharedState};
+use crate::gateway::leases::message::{CallId, LeaseOffer, OfferOutcome};
+use crate::history::Cause;
+use crate::limits;
+use crate::machine::Instant;
+
+use super::{Effects, LeaseTable, OutgoingOffer};
+
+impl LeaseTable {
+    pub(in crate::gateway::leases) fn next_offer_at(&self) -> Option<Instant> {
+        self.store.next_offer().map(|(at, _)| *at)
+    }
+
+    /// Takes the next lease that is due to be passed to its partner node.
+    pub(in crate::gateway::leases) fn take_offer(&mut self, now: Instant) -> Option<OutgoingOffer> {
+        let (_, key) = self
+            .store
+            .next_offer()
+            .filter(|(at, _)| *at <= now)?
+            .clone();
+        self.start_offer(now, &key)
+    }
+
+    pub(super) fn start_offer(
+        &mut self,
+        now: Instant,
+        key: &Arc<LeaseKey>,
+    ) -> Option<OutgoingOffer> {
+        let stalled_at = self.stalled_at;
+        self.store.update(key, |lease| {
+            lease.sharing.is_in_flight = true;
+            let offer = LeaseOffer {
+                key: LeaseKey::clone(key),
+                holder: lease.holder.clone(),
+                terms: lease.offered_terms(),
+                stamp: lease.stamp,
+                silence: now.since(lease.renewed_at.max(stalled_at)),
+            };
+            Some(OutgoingOffer {
+                partner: lease.placement.partner?,
+                offer,
+                response: None,
+            })
+        })?
+    }
+
+    /// Whether an offer that this node would publish has waited for the end of a partition or a stall. The lease may have
+    /// ended meanwhile, and a new publish would outrank that deregistration.
+    pub(in crate::gateway::leases) fn is_delayed(
+        &self,
+        now: Instant,
+        wall_ms: u64,
+        call: CallId,
+        offer: &LeaseOffer,
+    ) -> bool {
+        let age = Duration::from_millis(wall_ms.saturating_sub(offer.stamp))
+            .saturating_sub(offer.silence);
+        age > Duration::from_millis(limits::DEREGISTRATION_SKEW_MS.unsigned_abs())
+            && self.is_healing(now, call.from.node)
+            && self.homes.place(&offer.key.client.subject).is_first
+    }
+
+    /// Takes a lease from another node: to publish it if this node is the home, or else as a copy.
+    pub(in crate::gateway::leases) fn on_offer(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        offer: LeaseOffer,
+        out: &mut Effects,
+    ) -> OfferOutcome {
+        let placement = self.homes.place(&offer.key.client.subject);
+        let existing = self.store.get(&offer.key);
+        let ended = existing.is_none().then(|| self.ended.stamp_of(&offer.key));
+        if let Some(stamp) = ended.flatten().filter(|&it| it >= offer.stamp) {
+            return OfferOutcome::Ended(stamp);
+        }
+        let grows = existing.is_none_or(|it| it.terms.text.len() < offer.terms.text.len());
+        let is_full = self.store.copy_bytes() >= limits::LEASE_COPIES_BYTES_MAX;
+        if self.is_stopping || grows && is_full && !placement.is_first {
+            return OfferOutcome::Declined;
+        }
+        let create = || Lease::new(offer.holder.clone(), offer.terms.clone(), placement);
+        let key = self.store.find_or_insert(offer.key.clone(), create);
+        // What an isolated node confirms is listed only on that node.
+        let is_home = placement.is_home && !self.homes.is_isolated();
+        let must_publish = self.store.update(&key, |lease| {
+            let sender = placement.partner.filter(|it| it.node == call.from.node);
+            let is_unproven = is_home && lease.on_offer_to_home(now);
+            // A request that the sender had forwarded in vain may have arrived after a later one.
+            if is_home && !self.homes.is_stopping(call.from.node) {
+                lease.doubt();
+            }
+            lease.merge(now, offer, sender) || is_unproven
+        });
+        if must_publish == Some(true) {
+            self.publish(&key, Cause::Registered, out);
+        }
+        let publication = self.store.get(&key).map(|it| it.publication);
+        if is_home && publication == Some(Publication::Confirmed) {
+            OfferOutcome::Published
+        } else {
+            OfferOutcome::Stored
+        }
+    }
+
+    /// Orders a registration whose client still waits after a deregistration that only the partner remembers.
+    pub(in crate::gateway::leases) fn raise_above(&mut self, key: &LeaseKey, ended: u64) {
+        if let Some(key) = self.store.find(key) {
+            self.store.update(&key, |lease| {
+                lease.stamp = lease.stamp.max(ended.saturating_add(1));
+                lease.registered_stamp = lease.stamp;
+            });
+        }
+    }
+
+    /// Delays the next offer, which ends the lease unless its registration is repeated first.
+    pub(in crate::gateway::leases) fn await_repeat(&mut self, now: Instant, key: &LeaseKey) {
+        if let Some(key) = self.store.find(key) {
+            self.store.update(&key, |lease| {
+                lease.awaits_repeat = true;
+                lease.sharing.postpone(now + limits::NACOS_FORWARD_TIMEOUT);
+            });
+        }
+    }
+
+    /// Handles the response to the offer of the state `offered`.
+    pub(in crate::gateway::leases) fn on_offered(
+        &mut self,
+        now: Instant,
+        key: &LeaseKey,
+        offered: SharedState,
+        outcome: OfferOutcome,
+        out: &mut Effects,
+    ) {
+        let Some(key) = self.store.find(key) else {
+            return;
+        };
+        if let OfferOutcome::Ended(stamp) = outcome
+            && self.store.get(&key).is_some_and(|it| it.stamp <= stamp)
+        {
+            self.ended.insert(&key, stamp);
+            return self.remove(&key, Cause::Deregistered, out);
+        }
+        let handed_over = self.store.update(&key, |lease| {
+            let is_handed_over = lease.on_offered(now, offered, outcome);
+            is_handed_over.then(|| (lease.holder.clone(), lease.terms.needs_copy()))
+        });
+        if let Some((holder, needs_copy)) = handed_over.flatten() {
+            self.withdraw(&key, holder, Cause::Moved, out);
+            if !needs_copy {
+                self.store.remove(&key);
+            }
+        }
+    }
+}
