@@ -61,11 +61,11 @@ impl Interests {
         read: &ListRead,
         waiting: WaitingRead,
     ) {
-        let body = self
-            .watched
-            .get_mut(id)
-            .and_then(|it| it.bodies.get_mut(&read.projection));
-        let Some(body) = body else {
+        let Some(watched) = self.watched.get_mut(id) else {
+            return;
+        };
+        let Some(body) = watched.bodies.get_mut(&read.projection) else {
+            watched.first_read_floor = watched.first_read_floor.max(waiting.floor);
             return;
         };
         let Some(pace) = &mut body.pace else {
@@ -244,26 +244,30 @@ mod tests {
                 [InterestAction::ToSocket(_, ToSocket::Body { .. })]
             )
         };
-        let mut interests = Interests::new(Seed(1), &options);
-        interests.watch(start, core, id.clone(), Projection::Json, &mut Vec::new());
-        assert!(is_sent(&mut interests, 1, 1));
+        for is_first_read in [false, true] {
+            let mut interests = Interests::new(Seed(1), &options);
+            interests.watch(start, core, id.clone(), Projection::Json, &mut Vec::new());
+            assert!(is_first_read || is_sent(&mut interests, 1, 1));
 
-        let read = ListRead {
-            projection: Projection::Json,
-            is_long_poll: false,
-        };
-        interests.on_read(
-            start,
-            &id,
-            &read,
-            WaitingRead {
-                core,
-                number: 1,
-                floor: version(3),
-            },
-        );
+            let read = ListRead {
+                projection: Projection::Json,
+                is_long_poll: false,
+            };
+            interests.on_read(
+                start,
+                &id,
+                &read,
+                WaitingRead {
+                    core,
+                    number: 1,
+                    floor: version(3),
+                },
+            );
 
-        let sent = [2, 3, 4].map(|it| is_sent(&mut interests, it, limits::PACED_LIST_BYTES_MIN));
-        assert_eq!(sent, [true, true, false]);
+            assert!(!is_first_read || is_sent(&mut interests, 1, 1));
+            let sent =
+                [2, 3, 4].map(|it| is_sent(&mut interests, it, limits::PACED_LIST_BYTES_MIN));
+            assert_eq!(sent, [true, true, false]);
+        }
     }
 }

@@ -53,6 +53,7 @@ pub(super) struct Outcome {
 struct Lists<'a> {
     view: &'a DatumView,
     is_overlay: bool,
+    first_read_floor: DatumVersion,
     is_merging: bool,
     waiting: BTreeSet<(Projection, CoreId)>,
     bodies: &'a mut BTreeMap<Projection, CachedBody>,
@@ -77,6 +78,7 @@ impl BodySender<'_> {
         let mut lists = Lists {
             view,
             is_overlay: watched.overlay.is_some(),
+            first_read_floor: watched.first_read_floor,
             is_merging: merges_until.is_some(),
             waiting: std::mem::take(&mut watched.waiting),
             bodies: &mut watched.bodies,
@@ -129,7 +131,8 @@ impl BodySender<'_> {
                     // Another data center has paced its lists already.
                     is_long |= projection.center().is_none()
                         && self.rules.options.pacing.applies_to(plain_bytes);
-                    let body = CachedBody::new(version, bytes.clone(), plain_bytes);
+                    let mut body = CachedBody::new(version, bytes.clone(), plain_bytes);
+                    body.read_floor = lists.first_read_floor;
                     self.cache.insert(self.id, lists.bodies, projection, body);
                     bytes
                 }

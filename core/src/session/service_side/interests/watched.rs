@@ -29,6 +29,8 @@ pub(super) struct WatchedService {
     pub(super) entries: Option<Box<ListEntries>>,
     /// The cores that wait for a first body, or for one that they dropped.
     pub(super) waiting: BTreeSet<(Projection, CoreId)>,
+    /// The `read_floor` of a projection that has no body yet.
+    pub(super) first_read_floor: DatumVersion,
     pub(super) is_changed: bool,
     /// Changes are merged until this time, because of the minimum push interval or the size of the
     /// last bodies.
@@ -103,6 +105,7 @@ impl WatchedService {
             bodies: BTreeMap::new(),
             entries: None,
             waiting: BTreeSet::new(),
+            first_read_floor: DatumVersion::UNKNOWN,
             is_changed: false,
             merges_until: None,
             postponed_until: None,
