@@ -40,7 +40,13 @@ pub use bootstrap as founding;
 
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Name};
-use config::{ConfigBatch, ConfigCommand, ConfigKey, ConfigRefusal, ConfigResult};
+use config::{
+    BatchContext, CONFIG_PROTOCOL, ConfigBatch, ConfigCommand, ConfigKey, ConfigRefusal,
+    ConfigResult, HistoryCursor,
+};
+
+/// The first link protocol whose nodes can read [upgraded](MetaCommand::Upgrade) settings.
+pub const UPGRADE_PROTOCOL: u8 = 8;
 
 /// A change to the admin settings. Any timestamp is part of the command, so applying it is
 /// deterministic.
@@ -109,19 +115,52 @@ pub enum MetaCommand {
     Config(ConfigCommand),
     /// The `Config` commands that a node has collected. Since link protocol 4.
     ConfigBatch(ConfigBatch),
+    /// Upgrades the settings for good. They then have a history of configuration entries and higher
+    /// limits, and take large commands in pieces. Only the first such command takes effect.
+    Upgrade(HistoryCursor),
+    /// A `ConfigBatch` whose changes enter the history. It needs upgraded settings.
+    RecordedBatch(ConfigBatch, BatchContext),
 }
 
 impl MetaCommand {
     /// Returns whether the command is about configuration entries.
     pub fn is_config(&self) -> bool {
-        matches!(self, Self::Config(_) | Self::ConfigBatch(_))
+        matches!(
+            self,
+            Self::Config(_) | Self::ConfigBatch(_) | Self::RecordedBatch(..)
+        )
+    }
+
+    /// The first link protocol that has the command.
+    pub fn protocol(&self) -> u8 {
+        match self {
+            Self::Upgrade(_) | Self::RecordedBatch(..) => UPGRADE_PROTOCOL,
+            Self::Config(command) if command.needs_upgrade() => UPGRADE_PROTOCOL,
+            Self::Config(_) | Self::ConfigBatch(_) => CONFIG_PROTOCOL,
+            _ => 1,
+        }
+    }
+
+    /// The batch of writes to configuration entries, if the command is one.
+    pub fn config_batch(&self) -> Option<(&ConfigBatch, Option<&BatchContext>)> {
+        match self {
+            Self::ConfigBatch(batch) => Some((batch, None)),
+            Self::RecordedBatch(batch, context) => Some((batch, Some(context))),
+            _ => None,
+        }
+    }
+
+    /// Whether the command would hold up heartbeats on a slow link, unless it is sent in pieces.
+    pub fn is_large(&self) -> bool {
+        bincode::serialized_size(self)
+            .is_ok_and(|bytes| bytes > crate::limits::COMMAND_PIECE_BYTES as u64)
     }
 
     /// Returns the keys of the configuration entries that the command may change.
     pub fn config_keys(&self) -> Vec<ConfigKey> {
         let commands = match self {
             Self::Config(command) => std::slice::from_ref(command),
-            Self::ConfigBatch(batch) => batch.commands.as_slice(),
+            Self::ConfigBatch(batch) | Self::RecordedBatch(batch, _) => batch.commands.as_slice(),
             _ => &[],
         };
         let keys = commands.iter().flat_map(ConfigCommand::keys);
@@ -165,7 +204,9 @@ impl MetaCommand {
             | Self::Shutdown { .. }
             | Self::SetReplicas { .. }
             | Self::Config(_)
-            | Self::ConfigBatch(_) => None,
+            | Self::ConfigBatch(_)
+            | Self::Upgrade(_)
+            | Self::RecordedBatch(..) => None,
         }
     }
 }

@@ -155,6 +155,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
         tls: ports.tls,
         access: plan.nacos.access,
         config_feeds: plan.nacos.config_feeds,
+        budget: Arc::clone(&plan.setup.session_options.memory),
     };
     drop(plan.setup); // It holds the settings of the previous run, which may be large.
     let served = executor::run_control(&control, |wakeup| {
@@ -475,6 +476,7 @@ struct ControlInputs {
     tls: NodeTls,
     access: AccessPolicy,
     config_feeds: Vec<Arc<ConfigFeed>>,
+    budget: Arc<MemoryBudget>,
 }
 
 /// Serves until a signal stops the node. Returns the Raft threads that were started meanwhile.
@@ -496,6 +498,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
         tls,
         access,
         config_feeds,
+        budget,
     } = served;
     log_listeners(bolt, other_listeners, facts.cores);
     let admin_state = Arc::unwrap_or_clone(admin_state);
@@ -504,7 +507,14 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
     let tls = Rc::new(tls);
     rt::spawn(Rc::clone(&tls).watch());
     let cores = Rc::new(CoreClient::new(mesh, facts.cores));
-    let settings = AdminSettings::new(Rc::clone(&cores), config_feeds, store, admin_state, &config);
+    let settings = AdminSettings::new(
+        Rc::clone(&cores),
+        config_feeds,
+        store,
+        admin_state,
+        budget,
+        &config,
+    );
     let control = Control::new(
         cores,
         settings,

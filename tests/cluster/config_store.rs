@@ -57,7 +57,7 @@ fn a_single_node_keeps_acknowledged_entries_through_a_kill_and_brings_them_into_
     let mut node = Rollcall::on(Options::cores(1), &directory);
     let (at, large) = (
         node.addresses.meta,
-        "x".repeat(limits::CONFIG_CONTENT_BYTES_MAX),
+        "x".repeat(limits::CONFIG_OLDER_CONTENT_BYTES_MAX),
     );
     set(&node, "large", &large);
     thread::scope(|scope| {
@@ -235,7 +235,7 @@ fn nodes_catch_up_with_a_large_store_whose_log_was_compacted_by_size() {
     const ENTRIES: usize = 20;
     const WRITES: usize = (limits::RAFT_LOG_BYTES_MAX >> 20) + ENTRIES / 2;
     let value =
-        |number: usize| format!("{number:016}").repeat(limits::CONFIG_CONTENT_BYTES_MAX / 16);
+        |number: usize| format!("{number:016}").repeat(limits::CONFIG_OLDER_CONTENT_BYTES_MAX / 16);
     let cluster = Cluster::new();
     let mut nodes = cluster.start_all();
     let writer = nodes.remove(leader(&nodes));

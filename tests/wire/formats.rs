@@ -24,7 +24,7 @@ use rollcall_core::gateway::{Protocol, RefusalKind};
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState, NodeRecord};
 use rollcall_core::meta::config::{
     ConfigAttributes, ConfigBatch, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey,
-    ConfigPart, ConfigRefusal,
+    ConfigPart, ConfigRefusal, ConfigVersion, HistoryCursor, VersionSummary,
 };
 use rollcall_core::meta::membership::{HealthReport, HealthSummary};
 use rollcall_core::meta::planner::NodeCondition;
@@ -121,11 +121,39 @@ fn leases() -> Json {
 
 /// The layouts of the commands in the Raft log, without those about configuration entries.
 fn first_commands() -> Json {
-    let mut layouts = commands();
+    let mut layouts = config_commands();
     let types = layouts.as_object_mut().unwrap();
     types.retain(|name, _| !name.starts_with("Config"));
     let variants = types["MetaCommand"]["ENUM"].as_object_mut().unwrap();
     variants.retain(|number, _| number.parse::<u32>().unwrap() < 10);
+    layouts
+}
+
+/// The part of [`commands`] that protocol 4 has.
+fn config_commands() -> Json {
+    let mut layouts = commands();
+    for (name, count) in [
+        ("MetaCommand", 12),
+        ("ClusterCommand", 6),
+        ("ConfigPart", 7),
+        ("ConfigRefusal", 6),
+    ] {
+        let variants = layouts[name]["ENUM"].as_object_mut().unwrap();
+        variants.retain(|number, _| number.parse::<u32>().unwrap() < count);
+    }
+    let later = [
+        "BatchContext",
+        "CommandPiece",
+        "ConfigAuthor",
+        "HistoryCursor",
+        "KeptAttributes",
+        "UploadId",
+        "WriteContext",
+    ];
+    layouts
+        .as_object_mut()
+        .unwrap()
+        .retain(|name, _| !later.contains(&name.as_str()));
     layouts
 }
 
@@ -199,7 +227,7 @@ fn added_in(protocol: u8) -> Json {
             json!({ "links": health.with::<LinkNotice>().listed() })
         }
         3 => json!({ "links": leases() }),
-        4 => json!({ "commands": commands(), "snapshot": snapshot(Some(config_write())) }),
+        4 => json!({ "commands": config_commands(), "snapshot": snapshot(Some(config_write())) }),
         5 => {
             let mut links = links();
             links["ToSession"] = first_links()["ToSession"].take();
@@ -219,6 +247,18 @@ fn added_in(protocol: u8) -> Json {
                 .with::<NameQuery>()
                 .with::<NamePage>();
             json!({ "links": names.listed() })
+        }
+        8 => {
+            let versions = Layouts::new()
+                .with::<IpAddr>()
+                .with::<ConfigVersion>()
+                .with::<VersionSummary>();
+            let upgrade = MetaCommand::Upgrade(HistoryCursor {
+                history: 5,
+                last_id: 6,
+            });
+            let snapshot = snapshot(Some(ClusterCommand::Admin(upgrade)));
+            json!({ "links": versions.listed(), "commands": commands(), "snapshot": snapshot })
         }
         _ => panic!("list the types of protocol {protocol} here"),
     }

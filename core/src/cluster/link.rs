@@ -9,6 +9,7 @@ mod frame;
 mod handshake;
 mod hello;
 mod notice;
+mod piece_size;
 mod protocols;
 mod refusal;
 mod secret;
@@ -21,6 +22,7 @@ pub use hello::{
     Advertised, DialTarget, Hello, LinkPurpose, NodeIdentity, ProtocolRange, Roles, UnknownRole,
 };
 pub use notice::LinkNotice;
+pub use piece_size::PieceSize;
 pub use protocols::PeerProtocols;
 pub use refusal::{LinkRefusal, LinkRefusalReason, SecretMismatch, TlsMismatch};
 pub use secret::{InvalidSecretLength, Secret};

@@ -94,9 +94,9 @@ impl From<ConfigRefusal> for Refusal {
     fn from(refusal: ConfigRefusal) -> Self {
         let kind = match refusal {
             ConfigRefusal::TooLarge { .. } => RefusalKind::TooLarge,
-            ConfigRefusal::TooManyEntries { .. } | ConfigRefusal::TooManyBytes { .. } => {
-                RefusalKind::Busy
-            }
+            ConfigRefusal::TooManyEntries { .. }
+            | ConfigRefusal::TooManyBytes { .. }
+            | ConfigRefusal::OutOfMemory { .. } => RefusalKind::Busy,
             _ => RefusalKind::Unavailable,
         };
         Self::new(kind, refusal.to_string())

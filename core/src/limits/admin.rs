@@ -17,7 +17,7 @@ pub const ACCESS_KEYS_MAX: usize = 10_000;
 pub const CONFIG_REQUEST_ENTRIES_MAX: usize = 1_000;
 /// Maximum size of an admin request that carries configuration entries. It holds the largest entry,
 /// in which a byte may take six as JSON or in a form.
-pub const CONFIG_REQUEST_BYTES_MAX: usize = 7 * super::CONFIG_CONTENT_BYTES_MAX;
+pub const CONFIG_REQUEST_BYTES_MAX: usize = 7 * super::CONFIG_OLDER_CONTENT_BYTES_MAX;
 /// Interval between the console's metric samples. The console shows the last ten minutes.
 pub const CONSOLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of console samples retained: ten minutes, plus one earlier sample.

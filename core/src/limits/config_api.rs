@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::config_store::{CONFIG_CONTENT_BYTES_MAX, CONFIG_ENTRIES_MAX};
+use super::config_store::{CONFIG_ENTRIES_MAX, CONFIG_OLDER_CONTENT_BYTES_MAX};
 use super::frontends::{GRPC_MESSAGE_BYTES_MAX, HTTP_PARTIAL_BYTES_PER_CORE_MIN};
 
 /// Maximum size of an HTTP request body that publishes or listens to configuration entries. A form
 /// takes up to three bytes for each byte of content.
-pub const CONFIG_FORM_BYTES_MAX: usize = 3 * CONFIG_CONTENT_BYTES_MAX + (64 << 10);
+pub const CONFIG_FORM_BYTES_MAX: usize = 3 * CONFIG_OLDER_CONTENT_BYTES_MAX + (64 << 10);
 /// Maximum number of entries that one gRPC connection or long poll listens to. Nacos's SDKs open
 /// another connection for every 3,000.
 pub const CONFIG_LISTENS_PER_CLIENT_MAX: usize = 10_000;
@@ -45,7 +45,7 @@ pub const CONFIG_SEARCH_SLICE_BYTES: usize = 256 << 10;
 const _: () = {
     assert!(CONFIG_FORM_BYTES_MAX < HTTP_PARTIAL_BYTES_PER_CORE_MIN);
     // JSON takes up to six bytes for each byte of content.
-    assert!(7 * CONFIG_CONTENT_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);
+    assert!(7 * CONFIG_OLDER_CONTENT_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);
 };
 /// A core without listeners is woken after config writes of this size, so that it releases the entries that they replace.
 pub const CONFIG_UNSEEN_BYTES_MAX: u64 = 4 << 20;

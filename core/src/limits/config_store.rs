@@ -10,7 +10,9 @@ use super::membership::NODES_MAX;
 /// Maximum number of configuration entries.
 pub const CONFIG_ENTRIES_MAX: usize = 128 << 10;
 /// Maximum size of the content of one entry.
-pub const CONFIG_CONTENT_BYTES_MAX: usize = 1 << 20;
+pub const CONFIG_CONTENT_BYTES_MAX: usize = 8 << 20;
+/// The same while a node of the cluster lacks link protocol 8.
+pub const CONFIG_OLDER_CONTENT_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of the content of all entries.
 pub const CONFIG_TOTAL_BYTES_MAX: usize = 256 << 20;
 /// Maximum length of a namespace, as in Nacos.
@@ -25,6 +27,14 @@ pub const CONFIG_KIND_BYTES_MAX: usize = 64;
 pub const CONFIG_APP_BYTES_MAX: usize = 512;
 /// Maximum length of an entry's description. It holds the 256 characters of Nacos's column.
 pub const CONFIG_DESCRIPTION_BYTES_MAX: usize = 1 << 10;
+/// Maximum length of an entry's search labels. It holds Nacos's five labels of 64 characters.
+pub const CONFIG_TAGS_BYTES_MAX: usize = 1 << 10;
+/// Maximum length of the encrypted data key of a `cipher-*` entry, as in Nacos's column.
+pub const CONFIG_DATA_KEY_BYTES_MAX: usize = 1 << 10;
+/// The memory that an entry takes in the maps of a node, beyond its encoded size.
+pub const CONFIG_MEMORY_OVERHEAD_BYTES: usize = 320;
+/// How long the memory limit of a node that has left the cluster still applies, so that it can return.
+pub const CONFIG_DEPARTED_LIMIT_TTL: Duration = Duration::from_secs(600);
 /// Maximum encoded size of an entry or of a command, apart from its key, attributes and content.
 pub const CONFIG_OVERHEAD_BYTES: usize = 176;
 /// Maximum encoded size of an entry, apart from its content.
@@ -34,10 +44,13 @@ pub const CONFIG_HEADER_BYTES_MAX: usize = CONFIG_NAMESPACE_BYTES_MAX
     + CONFIG_KIND_BYTES_MAX
     + CONFIG_APP_BYTES_MAX
     + CONFIG_DESCRIPTION_BYTES_MAX
+    + CONFIG_TAGS_BYTES_MAX
+    + CONFIG_DATA_KEY_BYTES_MAX
     + CONFIG_OVERHEAD_BYTES;
-/// Maximum size of one command, and of the commands that a node commits together. It holds the
-/// largest entry. Heartbeats wait behind a command on its link, so it must stay small.
-pub const CONFIG_BATCH_BYTES_MAX: usize = CONFIG_CONTENT_BYTES_MAX + CONFIG_HEADER_BYTES_MAX;
+/// Maximum size of one command. It holds the largest entry.
+pub const CONFIG_COMMAND_BYTES_MAX: usize = CONFIG_CONTENT_BYTES_MAX + CONFIG_HEADER_BYTES_MAX;
+/// Maximum size of the entries or commands that a node commits together. A larger one goes alone.
+pub const CONFIG_BATCH_BYTES_MAX: usize = CONFIG_OLDER_CONTENT_BYTES_MAX;
 /// Maximum number of commands that a node commits together.
 pub const CONFIG_BATCH_COMMANDS_MAX: usize = 256;
 /// Maximum number of processes whose last batch is remembered, so that a retry is not applied twice.
@@ -54,3 +67,19 @@ pub const CONFIG_REFUSAL_NODES_MAX: usize = 10;
 pub const CONFIG_STORE_BYTES_MAX: usize = CONFIG_TOTAL_BYTES_MAX
     + CONFIG_ENTRIES_MAX * CONFIG_HEADER_BYTES_MAX
     + CONFIG_WRITERS_MAX * (CONFIG_BATCH_COMMANDS_MAX + 1) * 32;
+/// Default number of days for which earlier versions are kept, as in Nacos.
+pub const CONFIG_HISTORY_DAYS_DEFAULT: u64 = 30;
+/// Default disk space for earlier versions.
+pub const CONFIG_HISTORY_BYTES_DEFAULT: u64 = 256 << 20;
+/// The disk space of a version's index rows, apart from their texts.
+pub const CONFIG_VERSION_OVERHEAD_BYTES: usize = 512;
+/// Maximum size of a stored version, which has an entry before and after a change.
+pub const CONFIG_VERSION_BYTES_MAX: usize = 2 * CONFIG_COMMAND_BYTES_MAX + (1 << 20);
+/// Maximum size of the replaced entries that wait to be saved. Beyond it, a node fetches their versions from its peers.
+pub const CONFIG_UNSAVED_VERSIONS_BYTES_MAX: usize = 32 << 20;
+/// Maximum number of versions on one page.
+pub const CONFIG_VERSIONS_PAGE_MAX: usize = 500;
+/// Maximum number of reads of the history that are in progress on one node. A further one is refused.
+pub const CONFIG_HISTORY_READS_MAX: usize = 64;
+/// How often a node deletes expired versions, and asks again for those that no peer had.
+pub const CONFIG_HISTORY_SWEEP_INTERVAL: Duration = Duration::from_secs(60);

@@ -13,12 +13,24 @@ pub const RAFT_DISK_QUEUE_MAX: usize = 1_024;
 /// Approximate size of a batch of Raft entries sent to another meta node; a larger entry is sent
 /// alone.
 pub const RAFT_APPEND_BYTES_MAX: usize = 64 << 10;
-/// Maximum size of the Raft log after the latest snapshot, unless that snapshot is larger. As much is
-/// kept before it for lagging nodes.
+/// A larger admin command enters the log in pieces of this size, because heartbeats wait behind an entry
+/// on its link. A piece takes 50 ms at 10 Mbit/s.
+pub const COMMAND_PIECE_BYTES: usize = 60 << 10;
+/// Maximum number of commands that one node commits in pieces at a time.
+pub const UPLOADS_PER_NODE_MAX: usize = 3;
+/// Maximum size of all incomplete commands in the cluster state. The one that has been idle longest makes room.
+pub const UPLOADS_BYTES_MAX: usize = 32 << 20;
+/// Maximum size of the Raft log that is kept before the latest snapshot, for lagging nodes.
 pub const RAFT_LOG_BYTES_MAX: usize = 64 << 20;
+/// Maximum size of the Raft log after the latest snapshot, unless a quarter of that snapshot is larger.
+/// A restart holds the content that those entries replace, beside the current content.
+pub const RAFT_REPLAY_BYTES_MAX: usize = 8 << 20;
+/// Maximum size of the commands queued for a consumer that is not polling. Beyond it, the consumer
+/// receives a snapshot instead.
+pub const CONSENSUS_EVENTS_BYTES_MAX: usize = 16 << 20;
 /// A larger snapshot is written in pieces of this size, so that log writes do not wait for all of it.
-pub const RAFT_SNAPSHOT_WRITE_BYTES: usize = 8 << 20;
-/// Size of one chunk of a Raft snapshot sent to another meta node.
+pub const RAFT_SNAPSHOT_WRITE_BYTES: usize = 2 << 20;
+/// Maximum size of one chunk of a Raft snapshot sent to another meta node.
 pub const RAFT_SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// Maximum size of a Raft snapshot received from another meta node.
 pub const RAFT_SNAPSHOT_BYTES_MAX: usize = super::state_transfer::STATE_TRANSFER_BYTES_MAX;

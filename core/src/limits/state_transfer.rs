@@ -11,9 +11,9 @@ use super::membership::NODES_MAX;
 /// behind receives a snapshot.
 pub const META_BACKLOG_COMMANDS_MAX: usize = 1_024;
 /// Maximum total size of those commands.
-pub const META_BACKLOG_BYTES_MAX: usize = 16 << 20;
+pub const META_BACKLOG_BYTES_MAX: usize = 4 << 20;
 /// Replaces both limits while a node is catching up, so that the commands that follow a snapshot
-/// are still there when its transfer ends.
+/// are still there when its transfer ends. A quarter of the memory budget limits it too.
 pub const META_CATCH_UP_BYTES_MAX: usize = 128 << 20;
 /// A meta node frees its encoded snapshot and the longer backlog when no node has used them for this
 /// long. It outlasts the redial of a lost link.
@@ -24,8 +24,11 @@ pub const META_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 pub const META_POLL_SILENCE_MAX: Duration = Duration::from_millis(2_500);
 /// Maximum encoded size of a cluster state within the limits: the admin settings, the configuration
 /// entries, the nodes, and the slot table, whose rows take less than 256 bytes.
-pub const CLUSTER_STATE_BYTES_MAX: usize =
-    SETTINGS_BYTES_MAX + CONFIG_STORE_BYTES_MAX + NODES_MAX * LINK_HELLO_BYTES_MAX + (8 << 20);
+pub const CLUSTER_STATE_BYTES_MAX: usize = SETTINGS_BYTES_MAX
+    + CONFIG_STORE_BYTES_MAX
+    + super::raft::UPLOADS_BYTES_MAX
+    + NODES_MAX * LINK_HELLO_BYTES_MAX
+    + (8 << 20);
 /// Maximum size of a state that a node accepts from another. It leaves room for a state in which an
 /// earlier release has stored longer ids.
 pub const STATE_TRANSFER_BYTES_MAX: usize = 2 << 30;

@@ -4,7 +4,9 @@
 //! It changes only through commands, which every node applies in the same order. A command is
 //! atomic: it is either applied, or refused everywhere for the same reason.
 
+mod encoded;
 mod encoding;
+mod uploads;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,6 +18,10 @@ use crate::cluster::slots::assigner::NodeZones;
 use crate::cluster::slots::{self, NodeState, SlotCount, SlotTable, TableChange, TableVersion};
 use crate::limits;
 use crate::model::names::{Incarnation, Name, NodeId};
+use uploads::Uploads;
+
+pub use encoded::EncodedState;
+pub use uploads::CommandPiece;
 
 /// The permanent id of a cluster, independent of its name. The bootstrapping node chooses it at
 /// random.
@@ -49,10 +55,22 @@ pub enum ClusterCommand {
     Admin(MetaCommand),
     /// Imports the admin settings of a standalone node. Accepted only if the cluster has none yet.
     Adopt(Box<MetaState>),
+    /// A piece of a large `Admin` command. The last one applies that command and has its result. It needs
+    /// upgraded settings.
+    Piece(CommandPiece),
 }
 
 impl ClusterCommand {
-    /// Returns whether only nodes that support configuration entries can decode the command.
+    /// The first link protocol that has the command.
+    pub fn protocol(&self) -> u8 {
+        match self {
+            Self::Admin(command) => command.protocol(),
+            Self::Piece(_) => super::UPGRADE_PROTOCOL,
+            _ => 1,
+        }
+    }
+
+    /// Returns whether the command is about configuration entries.
     pub fn is_config(&self) -> bool {
         matches!(self, Self::Admin(command) if command.is_config())
     }
@@ -173,6 +191,9 @@ pub enum ClusterRefusal {
     /// The cluster already has admin settings, which take precedence.
     #[error("the cluster already has admin settings")]
     NotEmpty,
+    /// The earlier pieces of a command are gone, so it must be proposed from its start.
+    #[error("the earlier pieces of the command are missing")]
+    Incomplete,
 }
 
 /// The result of a command, which is the same on every node.
@@ -189,6 +210,7 @@ pub struct ClusterState {
     /// Ended incarnations, oldest first, so that a delayed join cannot revive one.
     ended: VecDeque<u64>,
     settings: MetaState,
+    uploads: Uploads,
 }
 
 /// The parameters fixed when the cluster was bootstrapped.
@@ -217,6 +239,25 @@ impl ClusterState {
                     .map_err(ClusterRefusal::Admin)
             }
             ClusterCommand::Adopt(state) => self.adopt(*state),
+            ClusterCommand::Piece(_) => match self.assemble(command)? {
+                Some(whole) => self.apply(whole),
+                None => Ok(ClusterApplied::Unchanged),
+            },
+        }
+    }
+
+    /// Takes in a piece, and returns the command that it completes, which must then be applied. Any
+    /// other command is returned as it is.
+    pub(super) fn assemble(
+        &mut self,
+        command: ClusterCommand,
+    ) -> Result<Option<ClusterCommand>, ClusterRefusal> {
+        match command {
+            ClusterCommand::Piece(_) if !self.settings.is_upgraded() => {
+                Err(ClusterRefusal::Incomplete)
+            }
+            ClusterCommand::Piece(piece) => Ok(self.uploads.add(piece)?.map(ClusterCommand::Admin)),
+            whole => Ok(Some(whole)),
         }
     }
 
@@ -361,6 +402,7 @@ impl ClusterState {
             self.ended.pop_front();
         }
         self.ended.push_back(incarnation);
+        self.uploads.remove_those_of(incarnation);
     }
 
     fn changed(&mut self) -> ClusterApplied {

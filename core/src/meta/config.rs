@@ -4,20 +4,32 @@
 //! Content often holds passwords, so no `Debug` output and no error contains it.
 
 mod command;
+mod edit;
 mod entry;
 mod entry_map;
 mod key;
+mod memory;
 mod queue;
 mod refusal;
+mod sharing;
 mod store;
+mod version;
+mod write;
 
 pub use command::{ConfigBatch, ConfigCommand, ConfigCondition};
+pub use edit::memory_for_new_entries;
 pub use entry::{ConfigAttributes, ConfigEntry};
 pub use entry_map::ConfigChange;
 pub use key::{ConfigKey, DEFAULT_NAMESPACE, InvalidConfigKey};
+pub use memory::ConfigMemory;
 pub use queue::ConfigWriteQueue;
 pub use refusal::{CONFIG_PROTOCOL, ConfigPart, ConfigRefusal, ConfigResult, NodeSupport};
+pub(super) use sharing::shared;
 pub use store::ConfigStore;
+pub use version::{
+    ConfigVersion, EntrySummary, HistoryCursor, VersionPage, VersionQuery, VersionSummary,
+};
+pub use write::{BatchContext, ConfigAuthor, ConfigWrite, KeptAttributes, WriteContext};
 
 #[cfg(test)]
 pub(crate) mod tests;

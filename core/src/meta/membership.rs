@@ -33,6 +33,7 @@ use super::consensus::{ConsensusEvent, Leadership, LogIndex, ProposalId};
 use super::{MetaState, drained};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
+use crate::meta::MetaCommand;
 use crate::model::names::NodeId;
 
 pub(crate) use absent::lacks_session_node;
@@ -352,15 +353,24 @@ impl Membership {
     }
 
     fn on_committed(&mut self, time: SteadyTime, command: ClusterCommand, out: &mut Vec<Action>) {
+        out.push(Action::Applied(self.last_index(), command.clone()));
+        let Some(command) = self.log.assemble(command) else {
+            return;
+        };
         let is_in_sync = self.is_in_sync();
         let state = self.log.state();
+        if let ClusterCommand::Admin(command @ MetaCommand::RecordedBatch(..)) = &command {
+            out.push(Action::RecordVersions(
+                state.settings().versions_of(command),
+            ));
+        }
         self.departures.before(time, &command, state, is_in_sync);
         let leaving = match &command {
             ClusterCommand::NodeLeft { id, .. } => state.node(*id).cloned(),
             _ => None,
         };
         let outcome = self.log.apply(command.clone());
-        out.push(Action::Applied(self.last_index(), command.clone()));
+
         let has_changed = matches!(outcome, Ok(ClusterApplied::Changed { .. }));
         match command {
             ClusterCommand::Admin(command) if is_in_sync && outcome.is_ok() => {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::config::ConfigStore;
+use super::config::{ConfigStore, ConfigVersion};
 use super::{
     AppliedCommand, Blacklist, Effect, MetaCommand, MetaRefusal, OffApp, OffClient,
     RegistrationSide, Switch, replicas_id,
@@ -35,6 +35,9 @@ pub struct MetaState {
     /// and the settings file store the entries separately.
     #[serde(skip)]
     configs: ConfigStore,
+    /// Follows from the history of `configs`, which the replicas of the cores lack.
+    #[serde(skip)]
+    is_upgraded: bool,
     provided_bytes: usize,
     /// Cached beside the stored text, because it is read before every push.
     push_stopped: bool,
@@ -106,9 +109,53 @@ impl MetaState {
                 let changed = self.configs.apply(&command).map_err(MetaRefusal::Config)?;
                 Ok(AppliedCommand::of_configs(Arc::new([Ok(changed)])))
             }
-            MetaCommand::ConfigBatch(batch) => {
-                Ok(AppliedCommand::of_configs(self.configs.apply_batch(&batch)))
+            MetaCommand::ConfigBatch(batch) => Ok(AppliedCommand::of_configs(
+                self.configs.apply_batch(&batch, None, &mut drop),
+            )),
+            MetaCommand::RecordedBatch(batch, context) => {
+                let results = self.configs.apply_batch(&batch, Some(&context), &mut drop);
+                Ok(AppliedCommand::of_configs(results))
             }
+            MetaCommand::Upgrade(cursor) => {
+                self.configs.begin_history(cursor);
+                self.is_upgraded = true;
+                Ok(unchanged(0))
+            }
+        }
+    }
+
+    /// The versions that applying this command next adds to the history.
+    pub fn versions_of(&self, command: &MetaCommand) -> Vec<ConfigVersion> {
+        let mut versions = Vec::new();
+        if let MetaCommand::RecordedBatch(batch, context) = command {
+            self.configs
+                .clone()
+                .apply_batch(batch, Some(context), &mut |it| versions.push(it));
+        }
+        versions
+    }
+
+    /// Whether a [`MetaCommand::Upgrade`] has been applied.
+    pub fn is_upgraded(&self) -> bool {
+        self.is_upgraded
+    }
+
+    /// Whether the settings should be upgraded before this command, if all nodes allow it.
+    pub fn wants_upgrade(&self, command: &MetaCommand) -> bool {
+        !self.is_upgraded && command.is_large()
+    }
+
+    /// Whether settings that are not upgraded could not hold this content.
+    pub fn needs_upgrade(&self) -> bool {
+        self.configs.needs_upgrade()
+    }
+
+    /// The first link protocol whose nodes can be in a cluster with these settings.
+    pub fn protocol(&self) -> u8 {
+        match (self.is_upgraded, self.configs.is_used()) {
+            (true, _) => super::UPGRADE_PROTOCOL,
+            (false, true) => super::config::CONFIG_PROTOCOL,
+            (false, false) => 1,
         }
     }
 
@@ -120,7 +167,11 @@ impl MetaState {
     /// Replaces the configuration entries, after both were decoded.
     #[must_use]
     pub fn with_configs(self, configs: ConfigStore) -> Self {
-        Self { configs, ..self }
+        Self {
+            is_upgraded: self.is_upgraded || configs.cursor().is_some(),
+            configs,
+            ..self
+        }
     }
 
     /// Returns whether pushes are stopped.

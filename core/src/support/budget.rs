@@ -103,6 +103,12 @@ impl MemoryBudget {
         self.reserved.load(Relaxed) + self.charged_bytes() + bytes <= self.limit
     }
 
+    /// Returns what all shares and charges leave of the limit.
+    pub fn free_bytes(&self) -> usize {
+        self.limit
+            .saturating_sub(self.reserved.load(Relaxed) + self.charged_bytes())
+    }
+
     /// From here on, a share is refused only if the shares alone exceed the limit.
     ///
     /// A client that moves here from another node must keep its publishers, and only their owners

@@ -10,6 +10,8 @@ use rollcall_base::runtime::release::Release;
 use rollcall_core::cluster::link::Advertised;
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow};
 use rollcall_core::machine::Instant;
+use rollcall_core::meta::config::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
+
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId, RegisterId, Scope};
@@ -528,6 +530,19 @@ impl AdminNode for Rc<FakeNode> {
 
     fn recover(&self) -> Pending<Result<RecoveryPoint, String>> {
         unreachable!("the fake node is not in a cluster")
+    }
+
+    fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>> {
+        let command = self.meta().configs().without_context(&write, usize::MAX);
+        self.propose(MetaCommand::Config(command.expect("no memory limit")))
+    }
+
+    fn config_versions(&self, _: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
+        Box::pin(std::future::ready(Ok(VersionPage::default())))
+    }
+
+    fn config_version(&self, _: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {
+        Box::pin(std::future::ready(Ok(None)))
     }
 
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {

@@ -16,6 +16,8 @@ use rollcall_base::runtime::release::Release;
 pub use rollcall_core::cluster::link::Roles;
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable};
 use rollcall_core::machine::Instant;
+use rollcall_core::meta::config::{ConfigVersion, ConfigWrite, VersionPage, VersionQuery};
+
 use rollcall_core::meta::cluster::NodeRecord as Listed;
 use rollcall_core::meta::consensus::NotCommitted;
 use rollcall_core::meta::membership::{AbsentNode, UnhealthyNode};
@@ -106,6 +108,16 @@ pub trait AdminNode {
     /// Commits a command durably and applies it. On success, `meta` and every core of this node
     /// reflect it.
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>>;
+
+    /// Like [`Self::propose`], for configuration entries. Each change is audited and becomes a version.
+    fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>>;
+
+    /// A page of the history, with every change that `meta` reflects. A node that was away lacks some
+    /// until it has fetched them. It checks no permission.
+    fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>>;
+
+    /// The version with this id, of any entry. It checks no permission.
+    fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>>;
 }
 
 /// A command that was applied.
@@ -193,6 +205,10 @@ pub struct ConfigFacts {
     pub entries: usize,
     /// The size of their content.
     pub bytes: usize,
+    /// The memory that the entries take.
+    pub memory_bytes: usize,
+    /// The memory to which they may grow.
+    pub memory_limit: usize,
     /// Writes that changed an entry.
     pub changed: u64,
     /// Writes that had nothing to change.

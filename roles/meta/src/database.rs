@@ -11,6 +11,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransaction};
+use rollcall_core::meta::UPGRADE_PROTOCOL;
+use rollcall_core::meta::config::CONFIG_PROTOCOL;
 use rollcall_io::file::check_regular_file;
 use serde::de::DeserializeOwned;
 
@@ -33,6 +35,8 @@ pub(crate) struct DatabaseSpec {
     pub(crate) format: u32,
     /// The version that it writes instead once a cluster has configuration entries.
     pub(crate) format_with_configs: u32,
+    /// The version for upgraded settings.
+    pub(crate) upgraded_format: u32,
     /// The oldest format version that this build reads.
     pub(crate) oldest_format: u32,
     /// The size of the page cache.
@@ -107,6 +111,15 @@ impl DatabaseSpec {
         })
     }
 
+    /// The format version for content that needs this link protocol.
+    pub(crate) fn format_for(&self, protocol: u8) -> u32 {
+        match protocol {
+            ..CONFIG_PROTOCOL => self.format,
+            CONFIG_PROTOCOL..UPGRADE_PROTOCOL => self.format_with_configs,
+            UPGRADE_PROTOCOL.. => self.upgraded_format,
+        }
+    }
+
     /// Opens an existing file without checking its format.
     pub(crate) fn reopen(&self, path: &Path) -> Result<Database, redb::Error> {
         Ok(self.builder().open(path)?)
@@ -178,13 +191,13 @@ impl DatabaseSpec {
             .map_err(|error| self.classify_error(path, error))?;
         let format = format.and_then(|bytes| bytes.try_into().ok());
         match format.map(u32::from_le_bytes) {
-            Some(format) if (self.oldest_format..=self.format_with_configs).contains(&format) => {
+            Some(format) if (self.oldest_format..=self.upgraded_format).contains(&format) => {
                 Ok(format)
             }
             Some(found) => Err(OpenError::Format {
                 path: path.to_owned(),
                 found,
-                known: self.format_with_configs,
+                known: self.upgraded_format,
             }),
             None => Err(self.damaged(path, "the format number is missing")),
         }

@@ -2,21 +2,25 @@
 //! stored.
 //!
 //! One file holds a state and a log of the commands after it. When the log outgrows the state, the
-//! resulting state replaces both. Configuration entries are in neither, but in their own table.
+//! resulting state replaces both. Configuration entries are in neither, but in their own table, and so are their earlier versions.
 
 mod configs;
+mod history;
 
 use std::path::{Path, PathBuf};
 
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::config::ConfigStore;
+use rollcall_core::meta::config::{ConfigStore, ConfigVersion};
 use rollcall_core::meta::{MetaCommand, MetaState};
 
 use crate::database::{
     DatabaseSpec, METADATA, OpenError, OpenedDatabase, begin_write, decode, encode, read_metadata,
     set_format,
 };
+
+pub use history::{HistoryReader, HistoryRetention, VersionBytes};
+pub use redb::Error as HistoryError;
 
 /// The name and format of the file.
 const SPEC: DatabaseSpec = DatabaseSpec {
@@ -25,6 +29,7 @@ const SPEC: DatabaseSpec = DatabaseSpec {
     format: 2,
     // The same layout. An earlier release must not run on the data of a cluster that it cannot join.
     format_with_configs: 3,
+    upgraded_format: 4,
     // Format 1 has a subset of the commands, and its state lacks the last field, the disabled
     // applications.
     oldest_format: FORMAT_1,
@@ -57,6 +62,10 @@ pub struct SettingsStore {
     state_bytes: usize,
     /// The entries in the file.
     configs: ConfigStore,
+    /// The versions that the next write adds to the history.
+    staged: Vec<ConfigVersion>,
+    /// `None` until versions are staged.
+    retention: Option<HistoryRetention>,
     /// The file was just created.
     is_new: bool,
     /// The cluster that the state belongs to; `None` for a standalone node.
@@ -90,6 +99,8 @@ impl SettingsStore {
             log_bytes: 0,
             state_bytes: 0,
             configs: ConfigStore::default(),
+            staged: Vec::new(),
+            retention: None,
             is_new,
             cluster: None,
             had_settings: false,
@@ -114,6 +125,38 @@ impl SettingsStore {
     /// The cluster that the state belongs to; `None` for a standalone node.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.cluster
+    }
+
+    /// Makes the next write add these versions to the history, and delete those beyond `retention`.
+    pub fn stage(&mut self, versions: Vec<ConfigVersion>, retention: HistoryRetention) {
+        (self.staged, self.retention) = (versions, Some(retention));
+    }
+
+    /// A view of the history, or `None` before it begins. It must not be held across a write.
+    pub fn history(&self) -> Result<Option<HistoryReader>, redb::Error> {
+        match &self.database {
+            Some(database) => HistoryReader::open(database, self.configs.cursor()),
+            None => Err(redb::Error::PreviousIo),
+        }
+    }
+
+    /// Adds the versions that a peer has sent of this history, and deletes those beyond `retention`.
+    pub fn amend_history(
+        &mut self,
+        history: u64,
+        versions: impl IntoIterator<Item = ConfigVersion>,
+        retention: HistoryRetention,
+    ) -> Result<(), redb::Error> {
+        let cursor = self.configs.cursor().filter(|it| it.history == history);
+        let database = self.database.take().ok_or(redb::Error::PreviousIo)?;
+        let write = begin_write(&database)?;
+        if cursor.is_some() && history::write(&write, cursor, versions, retention)? {
+            write.commit()?;
+        } else {
+            write.abort()?;
+        }
+        self.database = Some(database);
+        Ok(())
     }
 
     /// Replaces the whole state and the cluster that it belongs to.
@@ -174,11 +217,13 @@ impl SettingsStore {
     fn load(&mut self, database: &Database, format: u32) -> Result<MetaState, OpenError> {
         let stored = read(database).map_err(|error| SPEC.classify_error(&self.path, error))?;
         let damaged = |what: &str| SPEC.damaged(&self.path, what);
-        let mut state = match &stored.state {
+        let state = match &stored.state {
             Some(bytes) => decode_state(format, bytes)
                 .ok_or_else(|| damaged("the saved state cannot be decoded"))?,
             None => MetaState::default(),
         };
+        // An upgrade raises the limits that the commands have met.
+        let mut state = state.with_configs(stored.configs.clone());
         for (index, bytes) in &stored.commands {
             decode::<MetaCommand>(bytes)
                 .and_then(|command| state.apply(command).ok())
@@ -189,8 +234,8 @@ impl SettingsStore {
         self.next = stored.commands.last().map_or(0, |(index, _)| index + 1);
         self.log_bytes = stored.commands.iter().map(|(_, bytes)| bytes.len()).sum();
         self.state_bytes = stored.state.map_or(0, |bytes| bytes.len());
-        self.configs = stored.configs.clone();
-        Ok(state.with_configs(stored.configs))
+        self.configs = stored.configs;
+        Ok(state)
     }
 
     /// Opens the file after a failed write, which may or may not be in it.
@@ -200,13 +245,25 @@ impl SettingsStore {
         Ok(database)
     }
 
-    /// The format version for a file with this state.
-    fn format_for(&self, state: &MetaState) -> u32 {
-        if self.cluster.is_some() && state.configs().is_used() {
-            SPEC.format_with_configs
-        } else {
-            SPEC.format
+    /// Writes the entries of `state`, the staged versions, and the format version for a file with them.
+    fn write_configs(
+        &mut self,
+        write: &WriteTransaction,
+        state: &MetaState,
+    ) -> Result<(), redb::Error> {
+        let versions = std::mem::take(&mut self.staged);
+        let format = match self.cluster {
+            Some(_) => SPEC.format_for(state.protocol()),
+            None if state.needs_upgrade() => SPEC.upgraded_format,
+            None => SPEC.format,
+        };
+        set_format(write, format)?;
+        if let Some(retention) = self.retention
+            && self.configs.cursor() != state.configs().cursor()
+        {
+            history::write(write, state.configs().cursor(), versions, retention)?;
         }
+        configs::write(write, &self.configs, state.configs())
     }
 
     /// Durably writes a command. `after` is the state that results from it.
@@ -255,7 +312,7 @@ impl SettingsStore {
         commands: &[MetaCommand],
         after: &MetaState,
     ) -> Result<Database, redb::Error> {
-        let logged = commands.iter().filter(|command| !command.is_config());
+        let logged = commands.iter().filter(|command| command.protocol() == 1);
         let encoded: Vec<_> = logged.map(encode).collect();
         let log_bytes = self.log_bytes + encoded.iter().map(Vec::len).sum::<usize>();
         let next = self.next + encoded.len() as u64;
@@ -268,10 +325,7 @@ impl SettingsStore {
             log.insert(index, bytes.as_slice())?;
         }
         drop(log);
-        if encoded.len() < commands.len() {
-            set_format(&write, self.format_for(after))?;
-            configs::write(&write, &self.configs, after.configs())?;
-        }
+        self.write_configs(&write, after)?;
         write.commit()?;
         self.configs = after.configs().clone();
         (self.next, self.log_bytes) = (next, log_bytes);
@@ -285,8 +339,7 @@ impl SettingsStore {
     ) -> Result<Database, redb::Error> {
         let bytes = encode(state);
         let write = begin_write(&database)?;
-        set_format(&write, self.format_for(state))?;
-        configs::write(&write, &self.configs, state.configs())?;
+        self.write_configs(&write, state)?;
         let mut metadata = write.open_table(METADATA)?;
         metadata.insert(STATE_KEY, &*bytes)?;
         match self.cluster {

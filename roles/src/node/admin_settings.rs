@@ -6,6 +6,8 @@
 //! replicas apply the same commands in the same order. A standalone node validates a command and
 //! writes it to disk first. In a cluster Raft orders the commands, and the file is written after.
 
+mod config_audit;
+mod config_history;
 mod config_writer;
 
 use std::cell::{Cell, Ref, RefCell};
@@ -22,14 +24,17 @@ use rollcall_core::auth::AccessKey;
 use rollcall_core::cluster::link::Backoff;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterId;
-use rollcall_core::meta::config::{ConfigCommand, ConfigKey, ConfigStore};
+use rollcall_core::meta::config::{ConfigCommand, ConfigKey, ConfigMemory, ConfigStore};
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
 use rollcall_core::model::names::CoreId;
+use rollcall_core::support::budget::MemoryBudget;
 use rollcall_io::executor::rt;
 use rollcall_io::host;
-use rollcall_meta::store::SettingsStore;
+use rollcall_meta::store::{HistoryError, HistoryReader, SettingsStore};
 
 use crate::node::core_client::{CoreClient, CoreReplies, total_affected};
+use config_history::ConfigHistory;
+pub(crate) use config_writer::Commit;
 use config_writer::ConfigWriter;
 
 /// How long a stopping node waits for its settings to be saved.
@@ -61,6 +66,8 @@ pub(crate) struct AdminSettings {
     /// The changes since the last write began, or `None` if the whole state must be written.
     unsaved: RefCell<Option<UnsavedCommands>>,
     config_writer: ConfigWriter,
+    pub(crate) config_memory: RefCell<ConfigMemory>,
+    pub(crate) history: ConfigHistory,
 }
 
 /// Committed commands that are not in the file yet.
@@ -86,15 +93,19 @@ impl AdminSettings {
         config_feeds: Vec<Arc<ConfigFeed>>,
         store: SettingsStore,
         state: MetaState,
+        budget: Arc<MemoryBudget>,
         config: &Config,
     ) -> Self {
+        let store = Arc::new(Mutex::new(store));
         Self {
+            config_memory: RefCell::new(ConfigMemory::new(budget, state.configs().memory_bytes())),
+            history: ConfigHistory::new(Arc::clone(&store), state.configs().cursor(), config),
             cores,
             config_feeds,
             state: RefCell::new(state),
             written: RefCell::default(),
             keys_version: Cell::default(),
-            store: Arc::new(Mutex::new(store)),
+            store,
             last_command: RefCell::new(oneshot::channel().1),
             is_dirty: Cell::default(),
             is_saving: Cell::default(),
@@ -139,6 +150,7 @@ impl AdminSettings {
         self.state.replace(state);
         self.send_configs(None, |_, _| false);
         self.unsaved.replace(None);
+        self.history.on_replaced();
         self.keys_version.update(|version| version + 1);
     }
 
@@ -157,8 +169,13 @@ impl AdminSettings {
                 let store = Arc::clone(&settings.store);
                 let unsaved = settings.unsaved.replace(Some(UnsavedCommands::default()));
                 let state = settings.state_after(unsaved.as_ref());
+                let (versions, retention) = (
+                    settings.history.take_unsaved(),
+                    settings.history.retention(),
+                );
                 let written = rt::spawn_blocking(move || {
                     let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
+                    store.stage(versions, retention);
                     let commands = unsaved.as_ref().map(|it| it.commands.as_slice());
                     store.save(cluster, commands, &state).map(|()| state)
                 });
@@ -171,6 +188,7 @@ impl AdminSettings {
                         Backoff::default()
                     });
                     settings.is_dirty.set(true);
+                    settings.history.suspect_gaps();
                     rt::sleep(backoff.next_delay(host::random())).await;
                     continue;
                 }
@@ -184,8 +202,8 @@ impl AdminSettings {
     }
 
     /// Waits until the background save has written every change so far, for a limited time and
-    /// only until `is_hurried` returns true.
-    pub(crate) async fn wait_until_saved(&self, is_hurried: impl Fn() -> bool) {
+    /// only until `is_hurried` returns true. Returns whether it has.
+    pub(crate) async fn flush(&self, is_hurried: impl Fn() -> bool) -> bool {
         // The write in progress may lack the last changes, but the next one has them. Later
         // changes must not hold up a stop.
         let needed = self.saves.get() + 2;
@@ -196,7 +214,12 @@ impl AdminSettings {
             }
         };
         rt::timeout(FINAL_SAVE_TIMEOUT, wait).await;
-        if !is_saved() {
+        is_saved()
+    }
+
+    /// [`Self::flush`] before the node stops.
+    pub(crate) async fn wait_until_saved(&self, is_hurried: impl Fn() -> bool) {
+        if !self.flush(&is_hurried).await {
             let reason = if is_hurried() {
                 "second signal"
             } else {
@@ -215,6 +238,23 @@ impl AdminSettings {
             is_applied.then_some(state)
         });
         caught_up.unwrap_or_else(|| self.state().clone())
+    }
+
+    /// Reads the history, once it has every change so far.
+    pub(crate) async fn read_history<T: Default + Send + 'static>(
+        self: Rc<Self>,
+        read: impl FnOnce(&HistoryReader) -> Result<T, HistoryError> + Send + 'static,
+    ) -> Result<T, QueryError> {
+        let result = match self.flush(|| false).await {
+            true => self.history.read(read).await,
+            false => Err(
+                "this node has not saved its latest changes; retry, or ask another node".to_owned(),
+            ),
+        };
+        result.map_err(|why| QueryError {
+            core: None,
+            why: format!("cannot read the config history: {why}"),
+        })
     }
 
     /// Backs up the standalone settings before the cluster's settings replace them.
@@ -276,7 +316,7 @@ impl AdminSettings {
         let applied = after.apply(command.clone());
         let has_changed = applied.as_ref().is_ok_and(|applied| match command {
             MetaCommand::Put { .. } | MetaCommand::Remove { .. } => applied.provided.is_some(),
-            MetaCommand::Config(_) | MetaCommand::ConfigBatch(_) => applied.changed_configs() > 0,
+            _ if command.is_config() => applied.changed_configs() > 0,
             _ => after != *self.state(),
         });
         if has_changed {
@@ -299,8 +339,10 @@ impl AdminSettings {
         after: MetaState,
     ) -> Result<MetaState, ProposalError> {
         let store = Arc::clone(&self.store);
+        let (versions, retention) = (self.state().versions_of(&command), self.history.retention());
         let written = rt::spawn_blocking(move || {
             let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
+            store.stage(versions, retention);
             store.record(&command, &after).map(|()| after)
         });
         let why = match written.await {
@@ -338,6 +380,9 @@ impl AdminSettings {
         leave: impl Fn(&ConfigFeed, &Arc<ConfigStore>) -> bool,
     ) -> CoreReplies {
         let store = Arc::new(self.state().configs().clone());
+        self.config_memory
+            .borrow_mut()
+            .set_used(store.memory_bytes());
         let feeds = self.config_feeds.iter().zip((0..).map(CoreId));
         let replies = feeds
             .filter(|(feed, _)| !leave(feed, &store))

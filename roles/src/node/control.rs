@@ -21,6 +21,7 @@ use rollcall_base::runtime::log;
 use rollcall_base::runtime::messages::{ToControl, ToCore};
 use rollcall_base::runtime::systemd;
 use rollcall_base::runtime::tls::NodeTls;
+use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::membership::{Event, Problem};
 use rollcall_core::meta::stop::{StopProgress, StopSequence, StopStage};
@@ -29,7 +30,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::{Wakeup, rt};
 use rollcall_io::signal::{Signals, StopRequest};
 
-use crate::node::admin_settings::{AdminSettings, FINAL_SAVE_TIMEOUT};
+use crate::node::admin_settings::{AdminSettings, Commit, FINAL_SAVE_TIMEOUT};
 use crate::node::core_client::CoreClient;
 use crate::node::membership::{ClusterMember, LocalNode};
 use cluster_ports::PeerPorts;
@@ -122,6 +123,7 @@ impl Control {
     pub(crate) async fn run(self: &Rc<Self>, wakeup: &mut Wakeup, signals: &mut Signals) {
         self.phase.set(NodePhase::Serving);
         rt::spawn(Rc::clone(self).announce_ready());
+        rt::spawn(Rc::clone(self).sweep_config_history());
         let mut stop = None;
         let mut drained = 0;
         loop {
@@ -209,6 +211,32 @@ impl Control {
             });
         }
         drained
+    }
+
+    fn committer(&self) -> Commit {
+        let (member, settings) = (self.member.get().cloned(), Rc::clone(&self.settings));
+        Rc::new(move |command| match &member {
+            Some(member) => Box::pin(Rc::clone(member).commit_admin_command(command)),
+            None => Rc::clone(&settings).propose_standalone(command),
+        })
+    }
+
+    /// Deletes the versions that expire while nothing is written.
+    async fn sweep_config_history(self: Rc<Self>) {
+        loop {
+            let cursor = self.settings.state().configs().cursor();
+            if let Some(cursor) = cursor
+                && let Err(error) = self
+                    .settings
+                    .history
+                    .amend(cursor.history, Vec::new())
+                    .await
+            {
+                tracing::warn!(target: "rollcall::control", error, "cannot delete expired versions of config entries");
+            }
+            rt::sleep(limits::CONFIG_HISTORY_SWEEP_INTERVAL).await;
+            self.settings.history.suspect_gaps();
+        }
     }
 
     /// Ends startup: tells the log and systemd that the node is ready.

@@ -4,6 +4,7 @@ mod actions;
 mod change_signal;
 mod client_balance;
 mod config_support;
+mod config_sync;
 mod downtime;
 mod exits;
 mod follower;
@@ -20,6 +21,7 @@ mod sources;
 mod state_server;
 mod status;
 mod time_scale;
+mod uploads;
 mod voters;
 
 use std::cell::OnceCell;

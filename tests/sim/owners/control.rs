@@ -268,6 +268,7 @@ impl ClusterWorld {
             | Action::SetCluster(..)
             | Action::SetIncarnation(_)
             | Action::BackUpSettings
+            | Action::RecordVersions(_)
             | Action::Log(_) => {}
         }
     }

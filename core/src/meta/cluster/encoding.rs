@@ -2,43 +2,69 @@
 //!
 //! Link protocols 1 to 3 know only the fields of the state. The first is an option, so they begin
 //! with the byte 0 or 1. A state that has used its configuration store begins with the byte 2 and
-//! that store, which makes an earlier release fail at once.
+//! that store, which makes an earlier release fail at once. An upgraded state begins with the byte 3,
+//! the store, the end of its history and the incomplete commands.
 
 use std::fmt;
 
 use serde::de::{self, DeserializeOwned, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::ClusterState;
-use crate::meta::MetaState;
-use crate::meta::config::ConfigStore;
+use super::{ClusterState, Uploads};
+use crate::meta::config::{CONFIG_PROTOCOL, ConfigStore};
+use crate::meta::{MetaState, UPGRADE_PROTOCOL};
 
 const NONE: u8 = 0;
 const SOME: u8 = 1;
 const WITH_CONFIGS: u8 = 2;
-/// The marker, the store, the two parts of the option, and the other fields.
-const PARTS_MAX: usize = 5;
+const UPGRADED: u8 = 3;
+/// The marker, the store, what an upgrade adds, the two parts of the option, and the other fields.
+const PARTS_MAX: usize = 6;
 
 impl ClusterState {
     /// Whether an encoded state needs a release that supports configuration entries.
     pub fn has_configs(encoded: &[u8]) -> bool {
-        encoded.first() == Some(&WITH_CONFIGS)
+        protocol_of(encoded) >= CONFIG_PROTOCOL
     }
 }
 
+/// The first link protocol that can decode a state with this beginning.
+pub(super) fn protocol_of(encoded: &[u8]) -> u8 {
+    match encoded.first() {
+        Some(&UPGRADED) => UPGRADE_PROTOCOL,
+        Some(&WITH_CONFIGS) => CONFIG_PROTOCOL,
+        _ => 1,
+    }
+}
+
+/// Encodes a state with this store in place of its own.
+pub(super) struct WithStore<'a>(pub(super) &'a ClusterState, pub(super) &'a ConfigStore);
+
 impl Serialize for ClusterState {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self {
-            parameters,
-            version,
-            nodes,
-            slots,
-            ended,
-            settings,
-        } = self;
+        WithStore(self, self.settings.configs()).serialize(serializer)
+    }
+}
+
+impl Serialize for WithStore<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self(
+            ClusterState {
+                parameters,
+                version,
+                nodes,
+                slots,
+                ended,
+                settings,
+                uploads,
+            },
+            store,
+        ) = self;
         let fields = (parameters, version, nodes, slots, ended, settings);
-        if settings.configs().is_used() {
-            (WITH_CONFIGS, settings.configs(), fields).serialize(serializer)
+        if let Some(cursor) = store.cursor() {
+            (UPGRADED, store, (cursor, uploads), fields).serialize(serializer)
+        } else if settings.configs().is_used() {
+            (WITH_CONFIGS, store, fields).serialize(serializer)
         } else {
             fields.serialize(serializer)
         }
@@ -62,8 +88,13 @@ impl<'de> Visitor<'de> for StateVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<ClusterState, A::Error> {
         let (mut tag, mut configs): (u8, _) = (next(&mut parts)?, ConfigStore::default());
-        if tag == WITH_CONFIGS {
+        let mut uploads = Uploads::default();
+        if tag == WITH_CONFIGS || tag == UPGRADED {
             configs = next(&mut parts)?;
+            if tag == UPGRADED {
+                let (cursor, incomplete) = next(&mut parts)?;
+                (configs, uploads) = (configs.with_cursor(Some(cursor)), incomplete);
+            }
             tag = next(&mut parts)?;
         }
         let parameters = match tag {
@@ -82,6 +113,7 @@ impl<'de> Visitor<'de> for StateVisitor {
             slots,
             ended,
             settings: settings.with_configs(configs),
+            uploads,
         })
     }
 }

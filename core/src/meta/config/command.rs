@@ -132,6 +132,11 @@ impl ConfigCommand {
         }
     }
 
+    /// Whether only [upgraded](crate::meta::MetaCommand::Upgrade) settings can take the command.
+    pub fn needs_upgrade(&self) -> bool {
+        self.entries().iter().any(|it| it.needs_upgrade())
+    }
+
     /// An upper bound of the encoded size.
     pub fn encoded_bytes_max(&self) -> usize {
         match self {

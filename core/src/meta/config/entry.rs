@@ -1,5 +1,7 @@
 //! One configuration entry.
 
+mod encoding;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -8,8 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::key::ConfigKey;
 use super::refusal::{ConfigPart, ConfigRefusal};
+use super::write::KeptAttributes;
 use crate::limits;
 use crate::model::names::Name;
+use encoding::EncodedEntry;
 
 /// What an entry's author says about it. An empty text means none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,11 +28,14 @@ pub struct ConfigAttributes {
 
 /// A text with its key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "EncodedEntry", from = "EncodedEntry")]
 pub struct ConfigEntry {
     key: ConfigKey,
     /// Stored, so that no replica has to compute it.
     md5: Name,
     attributes: ConfigAttributes,
+    tags: Name,
+    data_key: Name,
     created_ms: u64,
     modified_ms: u64,
     content: Arc<str>,
@@ -46,6 +53,8 @@ impl ConfigEntry {
             key,
             md5: Name::new(),
             attributes,
+            tags: Name::new(),
+            data_key: Name::new(),
             created_ms: now_ms,
             modified_ms: now_ms,
             content,
@@ -64,6 +73,46 @@ impl ConfigEntry {
             modified_ms,
             ..self
         }
+    }
+
+    /// Sets the search labels, separated by commas.
+    pub fn with_tags(self, tags: &str) -> Result<Self, ConfigRefusal> {
+        ConfigPart::Tags.check(tags.len())?;
+        Ok(Self {
+            tags: tags.into(),
+            ..self
+        })
+    }
+
+    /// Sets the key with which a client has encrypted the content. The client has encrypted that too.
+    pub fn with_data_key(self, data_key: &str) -> Result<Self, ConfigRefusal> {
+        ConfigPart::DataKey.check(data_key.len())?;
+        Ok(Self {
+            data_key: data_key.into(),
+            ..self
+        })
+    }
+
+    /// The search labels, separated by commas.
+    pub fn tags(&self) -> &str {
+        &self.tags
+    }
+
+    /// The encrypted data key, or an empty text.
+    pub fn data_key(&self) -> &str {
+        &self.data_key
+    }
+
+    /// The memory that the entry takes on a node.
+    pub fn memory_bytes(&self) -> usize {
+        self.encoded_bytes_max() + limits::CONFIG_MEMORY_OVERHEAD_BYTES
+    }
+
+    /// Whether only [upgraded](crate::meta::MetaCommand::Upgrade) settings can hold the entry.
+    pub(super) fn needs_upgrade(&self) -> bool {
+        !self.tags.is_empty()
+            || !self.data_key.is_empty()
+            || self.content.len() > limits::CONFIG_OLDER_CONTENT_BYTES_MAX
     }
 
     /// The key.
@@ -115,12 +164,17 @@ impl ConfigEntry {
     pub fn has_same_value(&self, other: &Self) -> bool {
         self.md5 == other.md5
             && self.attributes == other.attributes
+            && (&self.tags, &self.data_key) == (&other.tags, &other.data_key)
             && (Arc::ptr_eq(&self.content, &other.content) || self.content == other.content)
     }
 
     /// An upper bound of the encoded size.
     pub(super) fn encoded_bytes_max(&self) -> usize {
-        let attributes = self.kind().len() + self.app().len() + self.description().len();
+        let attributes = self.kind().len()
+            + self.app().len()
+            + self.description().len()
+            + self.tags.len()
+            + self.data_key.len();
         self.key.bytes() + attributes + self.content.len() + limits::CONFIG_OVERHEAD_BYTES
     }
 
@@ -130,13 +184,26 @@ impl ConfigEntry {
         ConfigPart::Md5.check(self.md5.len())?;
         ConfigPart::Kind.check(self.kind().len())?;
         ConfigPart::App.check(self.app().len())?;
+        ConfigPart::Tags.check(self.tags.len())?;
+        ConfigPart::DataKey.check(self.data_key.len())?;
         ConfigPart::Description.check(self.description().len())
     }
 
-    /// Takes over the creation time of the entry that this one replaces.
-    pub(super) fn succeed(self: &mut Arc<Self>, previous: &Self) {
-        if self.created_ms != previous.created_ms {
-            Arc::make_mut(self).created_ms = previous.created_ms;
+    /// Takes over the creation time and the kept attributes of the entry that this one replaces.
+    pub(super) fn succeed(self: &mut Arc<Self>, previous: &Self, kept: KeptAttributes) {
+        let entry = Arc::make_mut(self);
+        entry.created_ms = previous.created_ms;
+        let (own, former) = (&mut entry.attributes, &previous.attributes);
+        for (is_kept, attribute, value) in [
+            (kept.kind, &mut own.kind, &former.kind),
+            (kept.app, &mut own.app, &former.app),
+            (kept.description, &mut own.description, &former.description),
+            (kept.tags, &mut entry.tags, &previous.tags),
+            (kept.data_key, &mut entry.data_key, &previous.data_key),
+        ] {
+            if is_kept {
+                attribute.clone_from(value);
+            }
         }
     }
 }

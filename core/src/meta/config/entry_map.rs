@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::entry::ConfigEntry;
 use super::key::ConfigKey;
+use super::sharing::shared;
 
 /// A larger chunk is split in two.
 const CHUNK_ENTRIES_MAX: usize = 512;
@@ -21,7 +22,29 @@ pub(super) struct EntryMap {
     /// None is empty.
     chunks: Vec<Chunk>,
     len: usize,
-    content_bytes: usize,
+    totals: Totals,
+}
+
+/// Sums over all entries.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Totals {
+    pub(super) content_bytes: usize,
+    pub(super) memory_bytes: usize,
+    pub(super) needing_upgrade: usize,
+}
+
+impl Totals {
+    pub(super) fn add(&mut self, entry: &ConfigEntry) {
+        self.content_bytes += entry.content().len();
+        self.memory_bytes += entry.memory_bytes();
+        self.needing_upgrade += usize::from(entry.needs_upgrade());
+    }
+
+    pub(super) fn remove(&mut self, entry: &ConfigEntry) {
+        self.content_bytes -= entry.content().len();
+        self.memory_bytes -= entry.memory_bytes();
+        self.needing_upgrade -= usize::from(entry.needs_upgrade());
+    }
 }
 
 /// The place of an entry, or the end of the map.
@@ -45,8 +68,8 @@ impl EntryMap {
         self.len
     }
 
-    pub(super) fn content_bytes(&self) -> usize {
-        self.content_bytes
+    pub(super) fn totals(&self) -> Totals {
+        self.totals
     }
 
     /// The position of the first key that `is_before` rejects.
@@ -80,7 +103,8 @@ impl EntryMap {
 
     /// Adds an entry, or replaces the one with its key.
     pub(super) fn insert(&mut self, entry: Arc<ConfigEntry>) {
-        self.content_bytes += entry.content().len();
+        let entry = shared(entry);
+        self.totals.add(&entry);
         let mut position = self.seek(|other| other < entry.key());
         if position.chunk == self.chunks.len() {
             if self.chunks.is_empty() {
@@ -93,7 +117,7 @@ impl EntryMap {
         if let Some(stored) = chunk.get_mut(position.offset)
             && stored.key() == entry.key()
         {
-            self.content_bytes -= std::mem::replace(stored, entry).content().len();
+            self.totals.remove(&std::mem::replace(stored, entry));
             return;
         }
         chunk.insert(position.offset, entry);
@@ -112,7 +136,7 @@ impl EntryMap {
             return false;
         }
         let chunk = Arc::make_mut(&mut self.chunks[position.chunk]);
-        self.content_bytes -= chunk.remove(position.offset).content().len();
+        self.totals.remove(&chunk.remove(position.offset));
         self.len -= 1;
         if chunk.is_empty() {
             self.chunks.remove(position.chunk);
@@ -226,7 +250,10 @@ mod tests {
             if step % 1_000 < 3 {
                 assert!(map.iter_from(Position::default()).eq(model.values()));
                 let bytes = model.values().map(|it| it.content().len()).sum();
-                assert_eq!((map.len(), map.content_bytes()), (model.len(), bytes));
+                assert_eq!(
+                    (map.len(), map.totals().content_bytes),
+                    (model.len(), bytes)
+                );
                 assert!(map.chunks.len() <= 1 + 4 * map.len() / CHUNK_ENTRIES_MAX);
                 assert_changes_lead_to(&map, &earlier, &model);
                 earlier = (map.clone(), model.clone());

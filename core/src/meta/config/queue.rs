@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 use super::command::{ConfigBatch, ConfigCommand};
-use super::store::ConfigStore;
+
 use crate::limits;
 use crate::machine::Instant;
 
@@ -70,9 +70,8 @@ impl<R> ConfigWriteQueue<R> {
         all.map(|it| it.requester).collect()
     }
 
-    /// The next batch and the requester of each of its commands. `store` is this node's replica. The
-    /// previous batch must have ended.
-    pub fn next_batch(&mut self, store: &ConfigStore) -> Option<(ConfigBatch, Vec<R>)> {
+    /// The next batch and the requester of each of its commands. The previous batch must have ended.
+    pub fn next_batch(&mut self) -> Option<(ConfigBatch, Vec<R>)> {
         let mut bytes = self.waiting.front()?.bytes;
         let further = self
             .waiting
@@ -84,11 +83,11 @@ impl<R> ConfigWriteQueue<R> {
             bytes <= limits::CONFIG_BATCH_BYTES_MAX
         });
         let count = 1 + fitting.count();
-        let (mut commands, requesters): (Vec<_>, _) = self
+        let (commands, requesters): (Vec<_>, _) = self
             .take(count)
             .map(|it| (it.command, it.requester))
             .unzip();
-        commands.iter_mut().for_each(|it| store.prepare(it));
+
         self.last_sequence += 1;
         let batch = ConfigBatch {
             writer: self.writer,
@@ -112,7 +111,7 @@ mod tests {
     use crate::meta::config::tests::put;
 
     fn batch_sizes(queue: &mut ConfigWriteQueue<usize>) -> Vec<(u64, usize)> {
-        let batches = std::iter::from_fn(|| queue.next_batch(&ConfigStore::default()));
+        let batches = std::iter::from_fn(|| queue.next_batch());
         batches
             .map(|(batch, requesters)| (batch.sequence, requesters.len()))
             .collect()
@@ -133,7 +132,7 @@ mod tests {
     #[test]
     fn a_full_queue_refuses_writes_until_old_ones_expire() {
         let mut queue = ConfigWriteQueue::new(7);
-        let large = put("a", &"x".repeat(limits::CONFIG_CONTENT_BYTES_MAX));
+        let large = put("a", &"x".repeat(limits::CONFIG_BATCH_BYTES_MAX));
         let later = Instant(0) + limits::CONFIG_QUEUE_TIMEOUT;
 
         let refused =

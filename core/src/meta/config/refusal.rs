@@ -52,6 +52,20 @@ pub enum ConfigRefusal {
     /// The node's configuration does not allow writes.
     #[error("config entries cannot be changed on this node: [nacos] config_api is false")]
     Disabled,
+    /// The entries would take more memory than a node has for them.
+    #[error(
+        "the config store is full: it would take more than the {limit} bytes that the memory budget of the smallest node leaves for it; delete entries or add memory"
+    )]
+    OutOfMemory {
+        /// The limit in bytes.
+        limit: usize,
+    },
+    /// The change needs upgraded settings, which some nodes of the cluster could not read.
+    #[error("this change needs Rollcall 0.5 or later on every node of the cluster: {nodes}")]
+    NotUpgraded {
+        /// Those nodes, and the remedy for each.
+        nodes: String,
+    },
 }
 
 /// A part of a command that has a size limit.
@@ -71,6 +85,10 @@ pub enum ConfigPart {
     Md5,
     /// The whole command.
     Command,
+    /// The search labels of an entry.
+    Tags,
+    /// Its encrypted data key.
+    DataKey,
 }
 
 /// What is known about the release of a node.
@@ -93,10 +111,13 @@ impl NodeSupport {
 }
 
 impl ConfigRefusal {
-    /// Checks that all nodes of a cluster are known to read configuration entries.
-    pub fn check_support(nodes: impl IntoIterator<Item = NodeSupport>) -> Result<(), Self> {
+    /// Checks that all nodes of a cluster are known to have this link protocol.
+    pub fn check_support(
+        needed: u8,
+        nodes: impl IntoIterator<Item = NodeSupport>,
+    ) -> Result<(), Self> {
         let describe = |NodeSupport { label, protocol }| match protocol {
-            Some(CONFIG_PROTOCOL..) => None,
+            Some(protocol) if protocol >= needed => None,
             Some(_) => Some(format!("{label} runs an older release, upgrade it")),
             None => Some(format!(
                 "{label} is not reachable and its release is unknown, start it or remove it from the cluster"
@@ -114,7 +135,10 @@ impl ConfigRefusal {
             lacking.push(format!("and {more} more"));
         }
         let nodes = lacking.join("; ");
-        Err(Self::NotSupportedByAllNodes { nodes })
+        Err(match needed {
+            CONFIG_PROTOCOL => Self::NotSupportedByAllNodes { nodes },
+            _ => Self::NotUpgraded { nodes },
+        })
     }
 }
 
@@ -132,7 +156,9 @@ impl ConfigPart {
             Self::App => limits::CONFIG_APP_BYTES_MAX,
             Self::Description => limits::CONFIG_DESCRIPTION_BYTES_MAX,
             Self::Md5 => MD5_HEX_BYTES,
-            Self::Command => limits::CONFIG_BATCH_BYTES_MAX,
+            Self::Command => limits::CONFIG_COMMAND_BYTES_MAX,
+            Self::Tags => limits::CONFIG_TAGS_BYTES_MAX,
+            Self::DataKey => limits::CONFIG_DATA_KEY_BYTES_MAX,
         };
         if bytes > limit {
             let part = self;
@@ -154,6 +180,8 @@ impl fmt::Display for ConfigPart {
             Self::App => "application name",
             Self::Description => "description",
             Self::Md5 => "MD5",
+            Self::Tags => "config tags",
+            Self::DataKey => "encrypted data key",
             Self::Command => "batch of config entries",
         })
     }

@@ -6,10 +6,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::command::{ConfigBatch, ConfigCommand};
+use super::edit::EditRules;
 use super::entry::ConfigEntry;
 use super::entry_map::{ConfigChange, EntryMap, Position};
 use super::key::{ConfigKey, namespace_or_default};
 use super::refusal::{ConfigRefusal, ConfigResult};
+use super::version::{ConfigVersion, HistoryCursor};
+use super::write::{BatchContext, ConfigWrite};
 use crate::limits;
 
 /// All configuration entries. A clone shares their memory, and takes microseconds.
@@ -18,6 +21,8 @@ pub struct ConfigStore {
     entries: EntryMap,
     /// The last batch of each recent writer, oldest first.
     batches: Vec<AppliedBatch>,
+    /// `None` until the settings are upgraded. It is stored beside the encoding of the other fields.
+    cursor: Option<HistoryCursor>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +98,45 @@ impl ConfigStore {
 
     /// The size of the content of all entries.
     pub fn bytes(&self) -> usize {
-        self.entries.content_bytes()
+        self.entries.totals().content_bytes
+    }
+
+    /// The memory that all entries take on a node.
+    pub fn memory_bytes(&self) -> usize {
+        self.entries.totals().memory_bytes
+    }
+
+    /// Whether only upgraded settings can hold some of the entries.
+    pub fn needs_upgrade(&self) -> bool {
+        self.entries.totals().needing_upgrade > 0
+    }
+
+    /// The end of the history, once it has begun.
+    pub fn cursor(&self) -> Option<HistoryCursor> {
+        self.cursor
+    }
+
+    /// Sets the end of the history, after both were decoded.
+    #[must_use]
+    pub fn with_cursor(self, cursor: Option<HistoryCursor>) -> Self {
+        Self { cursor, ..self }
+    }
+
+    /// Begins the history, unless it has begun.
+    pub(in crate::meta) fn begin_history(&mut self, cursor: HistoryCursor) {
+        self.cursor.get_or_insert(cursor);
+    }
+
+    /// A copy with other entries.
+    pub(in crate::meta) fn with_entries(
+        &self,
+        entries: impl IntoIterator<Item = Arc<ConfigEntry>>,
+    ) -> Self {
+        Self {
+            batches: self.batches.clone(),
+            cursor: self.cursor,
+            ..entries.into_iter().collect()
+        }
     }
 
     /// Whether the store has been written to. A cluster then needs link protocol 4 for good.
@@ -107,46 +150,66 @@ impl ConfigStore {
         self.entries.changes_to(&after.entries)
     }
 
-    /// Gives the entries of a command the creation times that they will get. The result is the same
-    /// without this step, but each replica then needs its own copy of an entry's header.
-    pub fn prepare(&self, command: &mut ConfigCommand) {
-        let entries = match command {
+    /// The command for a cluster that is not upgraded, and so takes no context. This replica decides
+    /// on the kept attributes and on the memory limit instead.
+    pub fn without_context(
+        &self,
+        write: &ConfigWrite,
+        memory_limit: usize,
+    ) -> Result<ConfigCommand, ConfigRefusal> {
+        let (kept, mut command) = (write.context.kept, write.command.clone());
+        let tried = EditRules { kept, memory_limit }.apply(&mut self.entries.clone(), &command);
+        if let Err(refusal @ ConfigRefusal::OutOfMemory { .. }) = tried {
+            return Err(refusal);
+        }
+        let entries = match &mut command {
             ConfigCommand::Put { entry, .. } => std::slice::from_mut(entry),
             ConfigCommand::PutAll { entries, .. } => entries.as_mut_slice(),
-            ConfigCommand::Remove { .. } | ConfigCommand::RemoveIf { .. } => return,
+            ConfigCommand::Remove { .. } | ConfigCommand::RemoveIf { .. } => &mut [],
         };
         for entry in entries {
             if let Some(stored) = self.get(entry.key()) {
-                entry.succeed(stored);
+                entry.succeed(stored, kept);
             }
         }
+        Ok(command)
     }
 
     /// The results of a batch that need not be applied, because it changes nothing.
     ///
     /// A retry must be applied, so that its earlier proposal has no effect if that arrives later.
-    pub fn results_if_unchanged(&self, batch: &ConfigBatch) -> Option<Arc<[ConfigResult]>> {
+    pub fn results_if_unchanged(
+        &self,
+        batch: &ConfigBatch,
+        context: Option<&BatchContext>,
+    ) -> Option<Arc<[ConfigResult]>> {
         let is_repeated =
             |it: &AppliedBatch| it.writer == batch.writer && it.sequence >= batch.sequence;
         if batch.is_retry || self.batches.iter().any(is_repeated) {
             return None;
         }
-        let mut entries = self.entries.clone();
-        let results = batch
-            .commands
+        let results = self.clone().apply_batch(batch, context, &mut drop);
+        results
             .iter()
-            .map(|command| apply(&mut entries, command));
-        let unchanged = |result: ConfigResult| (!matches!(result, Ok(1..))).then_some(result);
-        results.map(unchanged).collect()
+            .all(|it| !matches!(it, Ok(1..)))
+            .then_some(results)
     }
 
     /// Applies a command.
     pub(in crate::meta) fn apply(&mut self, command: &ConfigCommand) -> ConfigResult {
-        apply(&mut self.entries, command)
+        Ok(EditRules::default()
+            .apply(&mut self.entries, command)?
+            .len())
     }
 
-    /// Applies a batch once. A batch that its writer has given up has no effect and no results.
-    pub(in crate::meta) fn apply_batch(&mut self, batch: &ConfigBatch) -> Arc<[ConfigResult]> {
+    /// Applies a batch once. A batch that its writer has given up has no effect and no results. With a
+    /// context, each change becomes a version.
+    pub(in crate::meta) fn apply_batch(
+        &mut self,
+        batch: &ConfigBatch,
+        context: Option<&BatchContext>,
+        on_version: &mut dyn FnMut(ConfigVersion),
+    ) -> Arc<[ConfigResult]> {
         if let Some(index) = self
             .batches
             .iter()
@@ -162,7 +225,31 @@ impl ConfigStore {
         } else if self.batches.len() >= limits::CONFIG_WRITERS_MAX {
             self.batches.remove(0);
         }
-        let results: Arc<[_]> = batch.commands.iter().map(|it| self.apply(it)).collect();
+        let apply = |(index, command): (usize, &ConfigCommand)| {
+            let Some((write, memory_limit)) =
+                context.and_then(|it| Some((it.writes.get(index)?, it.memory_limit)))
+            else {
+                return self.apply(command);
+            };
+            let kept = write.kept;
+            let edited = EditRules { kept, memory_limit }.apply(&mut self.entries, command)?;
+            let count = edited.len();
+            if let Some(cursor) = &mut self.cursor {
+                for it in edited {
+                    cursor.last_id = cursor.last_id.saturating_add(1);
+                    on_version(ConfigVersion {
+                        id: cursor.last_id,
+                        key: it.key,
+                        at_ms: write.at_ms,
+                        author: write.author.clone(),
+                        before: it.before,
+                        after: it.after,
+                    });
+                }
+            }
+            Ok(count)
+        };
+        let results: Arc<[_]> = batch.commands.iter().enumerate().map(apply).collect();
         self.batches.push(AppliedBatch {
             writer: batch.writer,
             sequence: batch.sequence,
@@ -170,58 +257,6 @@ impl ConfigStore {
         });
         results
     }
-}
-
-fn apply(map: &mut EntryMap, command: &ConfigCommand) -> ConfigResult {
-    command.check_sizes()?;
-    match command {
-        ConfigCommand::Put { entry, expected } => {
-            if !expected.is_met_by(map.get(entry.key()).map(Arc::as_ref)) {
-                return Err(ConfigRefusal::Conflict);
-            }
-            put(map, entry)
-        }
-        ConfigCommand::RemoveIf { key, md5 }
-            if map.get(key).is_none_or(|it| it.md5() != md5.as_str()) =>
-        {
-            Err(ConfigRefusal::Conflict)
-        }
-        ConfigCommand::Remove { key } | ConfigCommand::RemoveIf { key, .. } => {
-            Ok(usize::from(map.remove(key)))
-        }
-        ConfigCommand::PutAll { entries, overwrite } => {
-            let (mut after, mut changed) = (map.clone(), 0);
-            for entry in entries {
-                if *overwrite || after.get(entry.key()).is_none() {
-                    changed += put(&mut after, entry)?;
-                }
-            }
-            *map = after;
-            Ok(changed)
-        }
-    }
-}
-
-fn put(map: &mut EntryMap, entry: &Arc<ConfigEntry>) -> ConfigResult {
-    let (mut entry, mut others_bytes) = (Arc::clone(entry), map.content_bytes());
-    match map.get(entry.key()) {
-        Some(stored) if stored.has_same_value(&entry) => return Ok(0),
-        Some(stored) => {
-            others_bytes -= stored.content().len();
-            entry.succeed(stored);
-        }
-        None if map.len() >= limits::CONFIG_ENTRIES_MAX => {
-            let limit = limits::CONFIG_ENTRIES_MAX;
-            return Err(ConfigRefusal::TooManyEntries { limit });
-        }
-        None => {}
-    }
-    let limit = limits::CONFIG_TOTAL_BYTES_MAX;
-    if others_bytes + entry.content().len() > limit {
-        return Err(ConfigRefusal::TooManyBytes { limit });
-    }
-    map.insert(entry);
-    Ok(1)
 }
 
 /// Collects entries that were stored earlier, without checking the limits.
@@ -237,7 +272,9 @@ impl FromIterator<Arc<ConfigEntry>> for ConfigStore {
 
 impl PartialEq for ConfigStore {
     fn eq(&self, other: &Self) -> bool {
-        self.batches == other.batches && self.changes_to(other).next().is_none()
+        self.batches == other.batches
+            && self.cursor == other.cursor
+            && self.changes_to(other).next().is_none()
     }
 }
 

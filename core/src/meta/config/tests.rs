@@ -1,11 +1,26 @@
 //! Tests of the store of configuration entries.
 
+mod history;
+
 use std::sync::Arc;
 
 use super::*;
 use crate::limits;
 use crate::meta::cluster::{ClusterCommand, ClusterState};
 use crate::meta::{MetaCommand, MetaRefusal, MetaState};
+
+pub(crate) const UPGRADE: MetaCommand = MetaCommand::Upgrade(HistoryCursor {
+    history: 7,
+    last_id: 0,
+});
+
+fn apply(store: &mut ConfigStore, batch: &ConfigBatch) -> Arc<[ConfigResult]> {
+    store.apply_batch(batch, None, &mut drop)
+}
+
+fn in_advance(store: &ConfigStore, batch: &ConfigBatch) -> Option<Arc<[ConfigResult]>> {
+    store.results_if_unchanged(batch, None)
+}
 
 fn key(data_id: &str) -> ConfigKey {
     ConfigKey::new("", "group", data_id).expect("a valid key")
@@ -113,35 +128,16 @@ fn an_update_keeps_the_creation_time_and_a_repetition_both_times() {
 }
 
 #[test]
-fn replicas_share_a_prepared_entry() {
-    let mut one: ConfigStore = [entry("a", "old")].into_iter().collect();
-    let mut other = one.clone();
-    let mut command = ConfigCommand::Put {
-        entry: entry_at(key("a"), "new".into(), 9),
-        expected: ConfigCondition::Any,
-    };
-
-    one.prepare(&mut command);
-
-    assert_eq!((one.apply(&command), other.apply(&command)), (Ok(1), Ok(1)));
-    assert!(one.iter().zip(other.iter()).all(|(a, b)| Arc::ptr_eq(a, b)));
-}
-
-#[test]
 fn a_repeated_batch_has_its_first_results_and_an_abandoned_one_no_effect() {
     let mut store = ConfigStore::default();
     let first = batch(1, 1, &[cas("one", "0"), cas("two", "0")]);
     let expected = [Ok(1), Err(ConfigRefusal::Conflict)];
 
-    assert_eq!(*store.apply_batch(&first), expected);
-    store.apply_batch(&batch(2, 1, &[put("a", "later")]));
-    assert_eq!(*store.apply_batch(&first), expected);
-    store.apply_batch(&batch(1, 3, &[put("b", "x")]));
-    assert!(
-        store
-            .apply_batch(&batch(1, 2, &[put("a", "late")]))
-            .is_empty()
-    );
+    assert_eq!(*apply(&mut store, &first), expected);
+    apply(&mut store, &batch(2, 1, &[put("a", "later")]));
+    assert_eq!(*apply(&mut store, &first), expected);
+    apply(&mut store, &batch(1, 3, &[put("b", "x")]));
+    assert!(apply(&mut store, &batch(1, 2, &[put("a", "late")])).is_empty());
 
     assert_eq!(content(&store, "a"), Some("later"));
 }
@@ -151,30 +147,29 @@ fn only_commands_that_change_nothing_have_results_in_advance() {
     let store: ConfigStore = [entry("a", "one")].into_iter().collect();
     let missing = ConfigCommand::Remove { key: key("b") };
 
-    let results =
-        store.results_if_unchanged(&batch(1, 1, &[put("a", "one"), cas("two", "0"), missing]));
+    let results = in_advance(
+        &store,
+        &batch(1, 1, &[put("a", "one"), cas("two", "0"), missing]),
+    );
 
     let expected = [Ok(0), Err(ConfigRefusal::Conflict), Ok(0)];
     assert_eq!(results.as_deref(), Some(&expected[..]));
     let there_and_back = [put("a", "two"), put("a", "one")];
-    assert_eq!(
-        store.results_if_unchanged(&batch(1, 1, &there_and_back)),
-        None
-    );
+    assert_eq!(in_advance(&store, &batch(1, 1, &there_and_back)), None);
 }
 
 #[test]
 fn a_retry_has_no_results_in_advance() {
     let mut store = ConfigStore::default();
     let winner = batch(1, 1, &[cas("one", "0")]);
-    store.apply_batch(&winner);
+    apply(&mut store, &winner);
     let retry = ConfigBatch {
         is_retry: true,
         ..batch(2, 1, &[put("a", "one")])
     };
 
-    assert_eq!(store.results_if_unchanged(&winner), None);
-    assert_eq!(store.results_if_unchanged(&retry), None);
+    assert_eq!(in_advance(&store, &winner), None);
+    assert_eq!(in_advance(&store, &retry), None);
 }
 
 #[test]
@@ -218,7 +213,10 @@ fn largest_entry() -> Arc<ConfigEntry> {
         description: text(limits::CONFIG_DESCRIPTION_BYTES_MAX).into(),
     };
     let content = text(limits::CONFIG_CONTENT_BYTES_MAX).into();
-    Arc::new(ConfigEntry::new(key, content, attributes, 1).expect("the limits"))
+    let entry = ConfigEntry::new(key, content, attributes, 1)
+        .and_then(|it| it.with_tags(&text(limits::CONFIG_TAGS_BYTES_MAX)))
+        .and_then(|it| it.with_data_key(&text(limits::CONFIG_DATA_KEY_BYTES_MAX)));
+    Arc::new(entry.expect("the limits"))
 }
 
 #[test]
@@ -226,11 +224,11 @@ fn the_size_of_an_entry_and_of_all_content_is_limited() {
     let largest = largest_entry();
     let too_large = format!("{}x", largest.content()).into();
     let refusal = ConfigEntry::new(key("a"), too_large, ConfigAttributes::default(), 1);
-    let message = "config content of 1048577 bytes: limit is 1048576";
+    let message = "config content of 8388609 bytes: limit is 8388608";
     assert_eq!(refusal.expect_err("too large").to_string(), message);
 
     let content = largest.content();
-    let entries = (0..256).map(|it| entry_at(key(&it.to_string()), Arc::clone(content), 1));
+    let entries = (0..32).map(|it| entry_at(key(&it.to_string()), Arc::clone(content), 1));
     let mut store = ConfigStore::default();
     for command in ConfigCommand::put_all(entries, false) {
         assert_eq!(store.apply(&command), Ok(1));
@@ -253,7 +251,10 @@ fn a_command_takes_no_more_room_than_the_limits_assume() {
     let encoded = bincode::serialize(&command).expect("a command");
 
     assert!(encoded.len() <= command.encoded_bytes_max());
-    assert_eq!(command.encoded_bytes_max(), limits::CONFIG_BATCH_BYTES_MAX);
+    assert_eq!(
+        command.encoded_bytes_max(),
+        limits::CONFIG_COMMAND_BYTES_MAX
+    );
 }
 
 #[test]
@@ -297,10 +298,13 @@ fn a_refusal_names_the_old_nodes_and_those_that_are_unknown() {
     };
     let nodes = [node("n1", Some(4)), node("n2", Some(3)), node("n3", None)];
 
-    let refusal = ConfigRefusal::check_support(nodes).expect_err("two nodes");
+    let refusal = ConfigRefusal::check_support(CONFIG_PROTOCOL, nodes).expect_err("two nodes");
 
     let text = refusal.to_string();
     assert!(text.contains("n2 runs an older release") && text.contains("n3 is not reachable"));
     assert!(!text.contains("n1"));
-    assert_eq!(ConfigRefusal::check_support([node("n1", Some(5))]), Ok(()));
+    assert_eq!(
+        ConfigRefusal::check_support(CONFIG_PROTOCOL, [node("n1", Some(5))]),
+        Ok(())
+    );
 }

@@ -9,6 +9,7 @@ use crate::cluster::link::PeerSilence;
 use crate::cluster::slots::{OwnerReport, SlotTable, StoredAmount};
 use crate::meta::MetaCommand;
 use crate::meta::cluster::{ClusterCommand, ClusterParameters, ClusterRefusal, NodeRecord};
+use crate::meta::config::ConfigVersion;
 use crate::meta::consensus::{ConsensusEvent, LogIndex, ProposalId};
 use crate::model::names::{CoreId, NodeId};
 
@@ -115,6 +116,8 @@ pub enum Action {
     SetIncarnation(u64),
     /// Apply a command to the admin settings of the node and its cores.
     ApplySettings(MetaCommand),
+    /// Save these versions with the next settings. A restart repeats those that are still in the log.
+    RecordVersions(Vec<ConfigVersion>),
     /// Replace those settings with the cluster's.
     ReplaceSettings,
     /// Save a copy of the standalone admin settings, which the cluster's will replace.

@@ -147,10 +147,12 @@ fn record(settings: &MetaState, importer: Option<String>) -> MetaCommand {
 }
 
 fn is_temporary(refusal: &ClusterRefusal) -> bool {
-    use ConfigRefusal::NotSupportedByAllNodes;
+    use ConfigRefusal::{NotSupportedByAllNodes, NotUpgraded};
     matches!(
         refusal,
-        ClusterRefusal::Admin(MetaRefusal::Config(NotSupportedByAllNodes { .. }))
+        ClusterRefusal::Admin(MetaRefusal::Config(
+            NotSupportedByAllNodes { .. } | NotUpgraded { .. }
+        ))
     )
 }
 
@@ -172,5 +174,7 @@ fn is_part_of(part: &MetaState, whole: &MetaState) -> bool {
     }) && entries.all(|entry| {
         let other = whole.configs().get(entry.key());
         other.is_some_and(|it| it.md5() == entry.md5())
-    }) && lacking(part, whole).is_empty()
+    }) && lacking(part, whole)
+        .iter()
+        .all(|it| matches!(it, MetaCommand::Upgrade(_)))
 }

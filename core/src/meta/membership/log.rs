@@ -102,6 +102,11 @@ impl FollowedLog {
         is_new
     }
 
+    /// See [`ClusterState::assemble`].
+    pub(super) fn assemble(&mut self, command: ClusterCommand) -> Option<ClusterCommand> {
+        self.state.assemble(command).ok()?
+    }
+
     pub(super) fn apply(&mut self, command: ClusterCommand) -> CommandResult {
         self.state.apply(command)
     }

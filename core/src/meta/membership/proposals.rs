@@ -32,7 +32,7 @@ impl Purpose {
     /// How many commands may be in flight, with this one. Those with configuration entries are large.
     fn window(self, command: &ClusterCommand) -> usize {
         match self {
-            Self::Import if !command.is_config() => limits::IMPORT_COMMANDS_IN_FLIGHT_MAX,
+            Self::Import if command.protocol() == 1 => limits::IMPORT_COMMANDS_IN_FLIGHT_MAX,
             _ => 1,
         }
     }

@@ -50,6 +50,8 @@ impl MetaState {
             // `apply` has all limits of configuration entries.
             MetaCommand::Config(_)
             | MetaCommand::ConfigBatch(_)
+            | MetaCommand::RecordedBatch(..)
+            | MetaCommand::Upgrade(_)
             | MetaCommand::Remove { .. }
             | MetaCommand::SetSwitch { .. }
             | MetaCommand::ClientsOff(_)

@@ -35,6 +35,9 @@ impl MetaState {
         let entries = entries.filter(|entry| into.configs.get(entry.key()).is_none());
         let batches = ConfigCommand::put_all(entries.cloned(), false);
         commands.extend(batches.into_iter().map(MetaCommand::Config));
+        if let Some(cursor) = self.configs.cursor().filter(|_| !into.is_upgraded) {
+            commands.insert(0, MetaCommand::Upgrade(cursor));
+        }
         let mut after = into.clone();
         commands.retain(|command| after.apply(command.clone()).is_ok());
         commands

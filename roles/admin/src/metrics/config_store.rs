@@ -16,6 +16,10 @@ pub(super) fn write(text: &mut Exposition, facts: ConfigFacts) {
         "gauge",
     );
     text.sample("config_bytes", "", facts.bytes);
+    let help = "Memory of the config entries: used, and the limit that the memory budgets of the nodes leave.";
+    text.family("config_memory_bytes", help, "gauge");
+    text.sample("config_memory_bytes", "of=\"used\"", facts.memory_bytes);
+    text.sample("config_memory_bytes", "of=\"limit\"", facts.memory_limit);
     let help = "Writes of config entries through this node, by result: changed, unchanged, conflict, refused or failed.";
     text.family("config_writes_total", help, "counter");
     for (result, count) in [

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use rollcall_core::gateway::probes::ProbeNetworks;
+use rollcall_core::limits;
 use rollcall_core::protocol::nacos::{ContextPath, Visibility};
 use serde::{Serialize, Serializer};
 
@@ -31,6 +32,10 @@ pub struct NacosConfig {
     pub shares_services: bool,
     /// Whether configuration entries may be changed through this node.
     pub config_api: bool,
+    /// How long earlier versions of configuration entries are kept.
+    pub config_history_days: u64,
+    /// The disk space for those versions; 0 keeps none.
+    pub config_history_bytes_max: u64,
     /// Whether Nacos cluster names and SOFARegistry zones map to each other.
     pub clusters_are_zones: bool,
     /// The clients whose requests are all logged.
@@ -102,6 +107,18 @@ impl NacosConfig {
             compress_pushes: settings.parsed("nacos", "compress_pushes", true, YES_OR_NO),
             shares_services: settings.parsed("nacos", "shares_services", true, YES_OR_NO),
             config_api: settings.parsed("nacos", "config_api", true, YES_OR_NO),
+            config_history_days: settings.number(
+                "nacos",
+                "config_history_days",
+                limits::CONFIG_HISTORY_DAYS_DEFAULT,
+                1..=3_650,
+            ),
+            config_history_bytes_max: settings.number(
+                "nacos",
+                "config_history_bytes_max",
+                limits::CONFIG_HISTORY_BYTES_DEFAULT,
+                0..=4 << 30,
+            ),
             clusters_are_zones: settings.parsed("nacos", "clusters_are_zones", false, YES_OR_NO),
             traced: settings.parsed(
                 "nacos",

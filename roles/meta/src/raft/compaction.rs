@@ -68,7 +68,7 @@ impl LogGrowth {
         }
         let steps = (snapshot_bytes / SNAPSHOT_STEP_BYTES).max(1) as u64;
         let is_due = self.entries_since_snapshot >= steps * SNAPSHOT_EVERY
-            || self.bytes_since_snapshot >= snapshot_bytes.max(limits::RAFT_LOG_BYTES_MAX);
+            || self.bytes_since_snapshot >= (snapshot_bytes / 4).max(limits::RAFT_REPLAY_BYTES_MAX);
         is_due.then_some(Compaction::Snapshot)
     }
 }
@@ -90,8 +90,8 @@ mod tests {
     #[test]
     fn large_entries_bring_a_snapshot_forward_and_a_large_state_delays_it() {
         assert_eq!(entries_until_snapshot(100, MIB), Some(4_096));
-        assert_eq!(entries_until_snapshot(MIB, MIB), Some(64));
-        assert_eq!(entries_until_snapshot(MIB, 256 * MIB), Some(256));
+        assert_eq!(entries_until_snapshot(MIB, MIB), Some(8));
+        assert_eq!(entries_until_snapshot(MIB, 256 * MIB), Some(64));
         assert_eq!(entries_until_snapshot(100, 256 * MIB), Some(65_536));
     }
 

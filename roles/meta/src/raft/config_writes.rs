@@ -1,13 +1,13 @@
 //! The leader's decisions about writes of configuration entries, before they enter the log.
 //!
 //! A write that changes nothing is answered without a log entry. Only the leader can tell, because any other replica may be behind. The
-//! first write that does enter the log ends the support of earlier releases, so all nodes must be ready for it.
+//! first command of a later link protocol ends the support of earlier releases, so all nodes must be ready for it.
 
 use std::collections::BTreeSet;
 
 use openraft::AsyncRuntime;
 use rollcall_core::meta::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, CommandResult};
-use rollcall_core::meta::config::{ConfigBatch, ConfigRefusal, NodeSupport};
+use rollcall_core::meta::config::{ConfigRefusal, NodeSupport};
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal};
 use rollcall_core::model::names::NodeId;
 
@@ -21,21 +21,27 @@ impl<P: RaftPeers> RaftNode<P> {
         &self,
         command: &ClusterCommand,
     ) -> Option<(u64, CommandResult)> {
-        if let ClusterCommand::Admin(MetaCommand::ConfigBatch(batch)) = command
+        if let ClusterCommand::Admin(batch) = command
             && self.result_if_unchanged(batch).is_some()
             && self.read_barrier().await
             && let Some(result) = self.result_if_unchanged(batch)
         {
             return Some(result);
         }
-        let is_first = command.is_config() && !self.replica.state().settings().configs().is_used();
-        let refusal = is_first.then(|| self.check_support())?.err()?;
+        let is_first = command.protocol() > self.replica.state().settings().protocol();
+        let refusal = is_first
+            .then(|| self.check_support(command.protocol()))?
+            .err()?;
         Some((0, Err(ClusterRefusal::Admin(MetaRefusal::Config(refusal)))))
     }
 
-    fn result_if_unchanged(&self, batch: &ConfigBatch) -> Option<(u64, CommandResult)> {
+    fn result_if_unchanged(&self, command: &MetaCommand) -> Option<(u64, CommandResult)> {
+        let (batch, context) = command.config_batch()?;
         let state = self.replica.state();
-        let results = state.settings().configs().results_if_unchanged(batch)?;
+        let results = state
+            .settings()
+            .configs()
+            .results_if_unchanged(batch, context)?;
         let applied = ClusterApplied::Admin(AppliedCommand::of_configs(results));
         Some((self.replica.last_command()?, Ok(applied)))
     }
@@ -60,7 +66,7 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// Checks the members, and the voters and learners, which count even while they are down.
-    fn check_support(&self) -> Result<(), ConfigRefusal> {
+    fn check_support(&self, protocol: u8) -> Result<(), ConfigRefusal> {
         let state = self.replica.state();
         let group = self.raft.metrics().borrow().membership_config.clone();
         let members = state.nodes().map(|node| node.id);
@@ -76,6 +82,7 @@ impl<P: RaftPeers> RaftNode<P> {
         };
         let others = nodes.into_iter().filter(|id| id.0 != self.me);
         ConfigRefusal::check_support(
+            protocol,
             others.map(|id| self.peers.support_of(id).unwrap_or_else(|| unknown(id))),
         )
     }

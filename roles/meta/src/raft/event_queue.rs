@@ -17,6 +17,8 @@ use rollcall_core::meta::consensus::{
 #[derive(Debug, Default)]
 pub(crate) struct ConsensusEventQueue {
     events: VecDeque<ConsensusEvent>,
+    /// The size of the commands among them.
+    command_bytes: usize,
     /// The highest log index that has been queued.
     last_index: u64,
     /// Results that wait for their command: the leader may reply before the entry reaches this
@@ -33,7 +35,10 @@ impl ConsensusEventQueue {
         if index <= self.last_index {
             return;
         }
-        if self.events.len() >= limits::CONSENSUS_EVENTS_MAX {
+        self.command_bytes += size_of_command(&command);
+        if self.events.len() >= limits::CONSENSUS_EVENTS_MAX
+            || self.command_bytes > limits::CONSENSUS_EVENTS_BYTES_MAX
+        {
             return self.replace_state(index, after);
         }
         self.events
@@ -53,6 +58,7 @@ impl ConsensusEventQueue {
             )
         };
         self.events.retain(is_retained);
+        self.command_bytes = 0;
         let jumped = ConsensusEvent::Snapshot(LogIndex(index), Box::new(state.clone()));
         // Bounded by one, because earlier states were just removed. It goes first because it
         // includes the commands of the queued results.
@@ -121,7 +127,11 @@ impl ConsensusEventQueue {
 
     /// Takes the next event.
     pub(crate) fn next(&mut self) -> Option<ConsensusEvent> {
-        self.events.pop_front()
+        let event = self.events.pop_front()?;
+        if let ConsensusEvent::Committed(_, command) = &event {
+            self.command_bytes -= size_of_command(command);
+        }
+        Some(event)
     }
 
     /// Ready when the queue is not empty.
@@ -156,6 +166,11 @@ impl ConsensusEventQueue {
             waker.wake();
         }
     }
+}
+
+fn size_of_command(command: &ClusterCommand) -> usize {
+    let bytes = bincode::serialized_size(command).unwrap_or_default();
+    usize::try_from(bytes).unwrap_or_default()
 }
 
 #[cfg(test)]

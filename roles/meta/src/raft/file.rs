@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use openraft::EntryPayload;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
-use rollcall_core::meta::cluster::ClusterState;
+use rollcall_core::meta::cluster::EncodedState;
 use rollcall_io::file::{read_if_exists, replace};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -20,7 +20,8 @@ use serde::{Deserialize, Serialize};
 use super::record::{RaftRecordError, decode_record, encode_record};
 use super::types::{LogEntry, LogId, RaftSnapshotMeta, Vote};
 use crate::database::{
-    DatabaseSpec, METADATA, OpenError, begin_write, decode, encode, read_metadata, set_format,
+    DatabaseSpec, FORMAT_KEY, METADATA, OpenError, begin_write, decode, encode, read_metadata,
+    set_format,
 };
 
 /// The name and format of the Raft file.
@@ -29,6 +30,7 @@ pub(crate) const SPEC: DatabaseSpec = DatabaseSpec {
     // Increase this whenever the encoding of an entry, a vote or the cluster state changes.
     format: 1,
     format_with_configs: 2,
+    upgraded_format: 3,
     oldest_format: 1,
     cache_bytes: 4 << 20,
     remedy: "the file holds the Raft vote and log of this meta node, so never restore an older copy; remove it together with `raft-owner` and \
@@ -169,7 +171,7 @@ impl RaftFile {
             }
             entry(expected, bytes.value())?;
         }
-        self.read_snapshot().map(drop)
+        self.read_snapshot(|_| ()).map(drop)
     }
 
     /// The last vote.
@@ -246,9 +248,7 @@ impl RaftFile {
                 let index = entry.log_id.index;
                 log.insert(index, &*encode_record(index, &encode(entry)))?;
             }
-            if entries.iter().any(is_config) {
-                set_format(write, SPEC.format_with_configs)?;
-            }
+            raise_format(write, entries.iter().map(protocol_of).max().unwrap_or(1))?;
             committed.map_or(Ok(()), |committed| Ok(put(write, COMMITTED, &committed)?))
         })
     }
@@ -276,34 +276,43 @@ impl RaftFile {
     }
 
     /// The latest snapshot.
-    pub(crate) fn snapshot(&self) -> Result<Option<(RaftSnapshotMeta, Vec<u8>)>, RaftFileError> {
-        self.with_path(self.read_snapshot())
+    pub(crate) fn snapshot(
+        &self,
+    ) -> Result<Option<(RaftSnapshotMeta, EncodedState)>, RaftFileError> {
+        let mut data = EncodedState::default();
+        let meta = self.with_path(self.read_snapshot(|chunk| data.push(chunk)))?;
+        Ok(meta.map(|meta| (meta, data)))
     }
 
-    fn read_snapshot(&self) -> Result<Option<(RaftSnapshotMeta, Vec<u8>)>, RaftStorageFault> {
+    fn read_snapshot(
+        &self,
+        mut on_chunk: impl FnMut(&[u8]),
+    ) -> Result<Option<RaftSnapshotMeta>, RaftStorageFault> {
         let Some(info) = self.read_value::<StoredSnapshotInfo>(SNAPSHOT_META)? else {
             return Ok(None);
         };
-        let mut data = Vec::new();
+        let mut found = 0;
         for record in self.database.begin_read()?.open_table(SNAPSHOT)?.iter()? {
             let (number, bytes) = record?;
             let number = number.value();
             let chunk = decode_record(number, bytes.value());
-            data.extend(chunk.map_err(invalid_record(format_args!("snapshot piece {number}")))?);
+            let chunk = chunk.map_err(invalid_record(format_args!("snapshot piece {number}")))?;
+            found += chunk.len() as u64;
+            on_chunk(chunk);
         }
-        if data.len() as u64 != info.bytes {
-            let (found, written) = (data.len(), info.bytes);
+        if found != info.bytes {
+            let written = info.bytes;
             let what = format!("snapshot has {found} bytes, expected {written}");
             return Err(RaftStorageFault::Record(what));
         }
-        Ok(Some((info.meta, data)))
+        Ok(Some(info.meta))
     }
 
     /// Saves a snapshot, unless a newer one is stored.
     pub(crate) fn save_snapshot(
         &self,
         meta: &RaftSnapshotMeta,
-        data: &[u8],
+        data: &EncodedState,
     ) -> Result<(), RaftFileError> {
         self.transact(|write| {
             if self.has_newer_snapshot(meta)? {
@@ -315,7 +324,7 @@ impl RaftFile {
 
     /// Writes a piece of a snapshot beside the stored one, from record `first` on. Returns the number of the next record.
     pub(crate) fn stage_snapshot(&self, first: u64, piece: &[u8]) -> Result<u64, RaftFileError> {
-        self.transact(|write| put_chunks(write, NEXT_SNAPSHOT, first, piece))?;
+        self.transact(|write| put_chunks(write, NEXT_SNAPSHOT, first, piece.chunks(CHUNK_BYTES)))?;
         Ok(first + piece.len().div_ceil(CHUNK_BYTES) as u64)
     }
 
@@ -323,7 +332,7 @@ impl RaftFile {
     pub(crate) fn save_staged_snapshot(
         &self,
         meta: &RaftSnapshotMeta,
-        data: &[u8],
+        data: &EncodedState,
     ) -> Result<(), RaftFileError> {
         self.transact(|write| {
             if self.has_newer_snapshot(meta)? {
@@ -340,7 +349,7 @@ impl RaftFile {
     pub(crate) fn install_snapshot(
         &self,
         meta: &RaftSnapshotMeta,
-        data: &[u8],
+        data: &EncodedState,
     ) -> Result<(), RaftFileError> {
         self.transact(|write| {
             if self.has_newer_snapshot(meta)? {
@@ -361,7 +370,7 @@ impl RaftFile {
     pub(crate) fn reset_to_snapshot(
         &self,
         meta: &RaftSnapshotMeta,
-        data: &[u8],
+        data: &EncodedState,
     ) -> Result<(), RaftFileError> {
         self.transact(|write| {
             put_snapshot(write, meta, data)?;
@@ -446,9 +455,9 @@ fn purge_log(write: &WriteTransaction, to: LogId) -> Result<(), RaftStorageFault
 fn put_snapshot(
     write: &WriteTransaction,
     meta: &RaftSnapshotMeta,
-    data: &[u8],
+    data: &EncodedState,
 ) -> Result<(), RaftStorageFault> {
-    put_chunks(write, SNAPSHOT, 0, data)?;
+    put_chunks(write, SNAPSHOT, 0, data.pieces(CHUNK_BYTES))?;
     put_snapshot_info(write, meta, data)
 }
 
@@ -457,14 +466,14 @@ fn put_chunks(
     write: &WriteTransaction,
     table: TableDefinition<u64, &[u8]>,
     first: u64,
-    data: &[u8],
+    data: impl Iterator<Item = impl AsRef<[u8]>>,
 ) -> Result<(), RaftStorageFault> {
     if first == 0 {
         write.delete_table(table)?;
     }
     let mut chunks = write.open_table(table)?;
-    for (number, chunk) in (first..).zip(data.chunks(CHUNK_BYTES)) {
-        chunks.insert(number, &*encode_record(number, chunk))?;
+    for (number, chunk) in (first..).zip(data) {
+        chunks.insert(number, &*encode_record(number, chunk.as_ref()))?;
     }
     Ok(())
 }
@@ -472,11 +481,9 @@ fn put_chunks(
 fn put_snapshot_info(
     write: &WriteTransaction,
     meta: &RaftSnapshotMeta,
-    data: &[u8],
+    data: &EncodedState,
 ) -> Result<(), RaftStorageFault> {
-    if ClusterState::has_configs(data) {
-        set_format(write, SPEC.format_with_configs)?;
-    }
+    raise_format(write, data.protocol())?;
     let info = StoredSnapshotInfo {
         meta: meta.clone(),
         bytes: data.len() as u64,
@@ -502,8 +509,24 @@ fn put(
     Ok(())
 }
 
-fn is_config(entry: &LogEntry) -> bool {
-    matches!(&entry.payload, EntryPayload::Normal(command) if command.is_config())
+fn protocol_of(entry: &LogEntry) -> u8 {
+    match &entry.payload {
+        EntryPayload::Normal(command) => command.protocol(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 1,
+    }
+}
+
+/// Keeps the releases below this link protocol from opening the file.
+fn raise_format(write: &WriteTransaction, protocol: u8) -> Result<(), redb::Error> {
+    let format = SPEC.format_for(protocol);
+    let stored = write
+        .open_table(METADATA)?
+        .get(FORMAT_KEY)?
+        .and_then(|it| it.value().try_into().ok());
+    if stored.map(u32::from_le_bytes) < Some(format) {
+        set_format(write, format)?;
+    }
+    Ok(())
 }
 
 /// Decodes a log record.

@@ -6,13 +6,12 @@
 use std::collections::BTreeMap;
 
 use openraft::{BasicNode, LogId, Membership, StoredMembership};
-use rollcall_core::meta::cluster::next_generation;
+use rollcall_core::meta::cluster::{EncodedState, next_generation};
 
 use super::file::{RaftFile, RaftFileError};
 use super::network::RaftPeers;
 use super::node::RaftNode;
 use super::state_machine::AppliedState;
-use crate::database::encode;
 
 /// The point from which a recovered cluster continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +63,7 @@ fn start_generation(
     applied.last = Some(first);
     applied.membership = StoredMembership::new(Some(first), voters);
     applied.state.start_generation();
-    file.reset_to_snapshot(&applied.meta(), &encode(&applied.state))?;
+    file.reset_to_snapshot(&applied.meta(), &EncodedState::of(&applied.state))?;
     Ok(RecoveryPoint {
         generation: applied.state.generation(),
         last_index: last.index,

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use openraft::raft::SnapshotResponse;
 use openraft::{AnyError, ErrorSubject, ErrorVerb, StorageIOError};
 use rollcall_core::limits;
+use rollcall_core::meta::cluster::EncodedState;
 
 use super::network::{ChunkResponse, RaftSnapshotChunk};
 use super::types::{Snapshot, StorageError, TypeConfig, Vote};
@@ -13,7 +14,7 @@ use super::types::{Snapshot, StorageError, TypeConfig, Vote};
 #[derive(Debug, Default)]
 pub(crate) struct IncomingSnapshot {
     from: Option<(Vote, String)>,
-    bytes: Vec<u8>,
+    bytes: EncodedState,
 }
 
 impl IncomingSnapshot {
@@ -62,14 +63,11 @@ impl IncomingSnapshot {
         let from = Some((chunk.vote, chunk.meta.snapshot_id));
         if chunk.offset == 0 {
             self.from = from;
-            self.bytes.clear();
-            // Growing would copy the bytes on the thread that answers heartbeats. If this fails, they grow.
-            let total = usize::try_from(chunk.total).unwrap_or_default();
-            let _ = self.bytes.try_reserve_exact(total);
+            self.bytes = EncodedState::default();
         } else if self.from != from || chunk.offset != self.bytes.len() as u64 {
             return false;
         }
-        self.bytes.extend(chunk.bytes);
+        self.bytes.push(&chunk.bytes);
         true
     }
 }

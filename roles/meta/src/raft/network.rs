@@ -16,10 +16,11 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, BasicNode, Entry, EntryPayload};
+use rollcall_core::cluster::link::{PieceSize, ProtocolRange};
 use rollcall_core::limits;
 use rollcall_core::meta::bootstrap::BootstrapStatus;
 use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
-use rollcall_core::meta::config::{CONFIG_PROTOCOL, NodeSupport};
+use rollcall_core::meta::config::NodeSupport;
 use rollcall_core::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -64,7 +65,7 @@ pub trait RaftPeers: 'static {
     fn support_of(&self, _node: NodeId) -> Option<NodeSupport> {
         Some(NodeSupport {
             label: String::new(),
-            protocol: Some(CONFIG_PROTOCOL),
+            protocol: Some(ProtocolRange::SUPPORTED.highest),
         })
     }
 }
@@ -326,21 +327,24 @@ impl<P: RaftPeers> RaftClient<P> {
         snapshot: &Snapshot,
     ) -> Result<Option<SnapshotResponse<u64>>, RpcFailure<Fatal<u64>>> {
         let (data, mut offset) = (&*snapshot.snapshot, 0);
+        let mut size = PieceSize::default();
         loop {
-            let end = data.len().min(offset + limits::RAFT_SNAPSHOT_CHUNK_BYTES);
+            let bytes = data.read(offset, size.bytes().min(limits::RAFT_SNAPSHOT_CHUNK_BYTES));
+            let (end, sent_at) = (offset + bytes.len(), Instant::now());
             let chunk = RaftSnapshotChunk {
                 vote,
                 meta: snapshot.meta.clone(),
                 total: data.len() as u64,
                 offset: offset as u64,
-                bytes: data[offset..end].to_vec(),
+                bytes,
             };
             match self
                 .request(&RaftRequest::SnapshotChunk(chunk), RPC_TIMEOUT_MAX)
                 .await?
             {
                 RaftResponse::SnapshotChunk(ChunkResponse::Next) if end < data.len() => {
-                    offset = end
+                    size.on_piece(sent_at.elapsed());
+                    offset = end;
                 }
                 RaftResponse::SnapshotChunk(ChunkResponse::Done(done)) => {
                     return done.map(Some).map_err(|error| self.remote(error));

@@ -3,12 +3,12 @@
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 
-use bytes::Bytes;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, ErrorSubject, ErrorVerb, RaftSnapshotBuilder};
 use rollcall_core::limits;
-use rollcall_core::meta::cluster::{ClusterState, CommandResult};
+use rollcall_core::meta::cluster::{ClusterState, CommandResult, EncodedState};
 
 use super::compaction::LogGrowth;
 use super::disk::RaftDisk;
@@ -19,7 +19,6 @@ use super::succession::MemberNames;
 use super::types::{
     Instant, LogEntry, LogId, Membership, RaftSnapshotMeta, Snapshot, StorageError, TypeConfig,
 };
-use crate::database::{decode, encode};
 
 /// The applied state, with its last log id and membership.
 #[derive(Clone, Debug, Default)]
@@ -70,7 +69,7 @@ pub(crate) struct Replica {
     last_command: Cell<Option<u64>>,
     pub(super) growth: RefCell<LogGrowth>,
     /// The snapshot that openraft last read, and when. It reads the snapshot again for each attempt to reach a node that is down.
-    served: RefCell<Option<(RaftSnapshotMeta, Bytes, Instant)>>,
+    served: RefCell<Option<(RaftSnapshotMeta, Arc<EncodedState>, Instant)>>,
 }
 
 impl Replica {
@@ -163,9 +162,9 @@ impl ClusterStateMachine {
 fn decode_snapshot(
     file: &RaftFile,
     meta: RaftSnapshotMeta,
-    data: &[u8],
+    data: &EncodedState,
 ) -> Result<AppliedState, RaftFileError> {
-    let state = decode(data).ok_or_else(|| RaftFileError {
+    let state = data.decode().ok_or_else(|| RaftFileError {
         path: file.path().to_owned(),
         what: format!("snapshot {} cannot be decoded", meta.snapshot_id),
     })?;
@@ -203,14 +202,14 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
         }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Bytes>, StorageError> {
+    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Arc<EncodedState>>, StorageError> {
         Ok(Box::default())
     }
 
     async fn install_snapshot(
         &mut self,
         meta: &RaftSnapshotMeta,
-        snapshot: Box<Bytes>,
+        snapshot: Box<Arc<EncodedState>>,
     ) -> Result<(), StorageError> {
         let meta = meta.clone();
         let signature = meta.signature();
@@ -234,9 +233,7 @@ impl RaftStateMachine<TypeConfig> for ClusterStateMachine {
             let current = file.snapshot_meta()?;
             match served.filter(|(meta, ..)| Some(meta) == current.as_ref()) {
                 Some((meta, data, _)) => Ok(Some((meta, data))),
-                None => Ok(file
-                    .snapshot()?
-                    .map(|(meta, data)| (meta, Bytes::from(data)))),
+                None => Ok(file.snapshot()?.map(|(meta, data)| (meta, Arc::new(data)))),
             }
         });
         let failed = storage_error(ErrorSubject::Snapshot(None), ErrorVerb::Read);
@@ -259,15 +256,15 @@ pub(crate) struct ClusterSnapshotBuilder {
 
 impl ClusterSnapshotBuilder {
     /// Encodes and saves the state. Each piece of a large one is a job of its own, so that the log is written in between.
-    async fn save(&self) -> Result<Bytes, RaftFileError> {
+    async fn save(&self) -> Result<Arc<EncodedState>, RaftFileError> {
         let (applied, size) = (self.applied.clone(), self.disk.snapshot_size().clone());
         // The time allowed for the job follows the size, and the state may have grown manyfold since the previous snapshot.
         let configs = applied.state.settings().configs();
         let estimate = configs.bytes() + configs.len() * limits::CONFIG_OVERHEAD_BYTES;
         size.set(size.get().max(estimate));
-        let is_small = |data: &Bytes| data.len() <= limits::RAFT_SNAPSHOT_WRITE_BYTES;
+        let is_small = |data: &EncodedState| data.len() <= limits::RAFT_SNAPSHOT_WRITE_BYTES;
         let encoded = self.disk.run_on_snapshot(move |file| {
-            let data = Bytes::from(encode(&applied.state));
+            let data = Arc::new(EncodedState::of(&applied.state));
             size.set(data.len());
             if is_small(&data) {
                 file.save_snapshot(&applied.meta(), &data)?;
@@ -279,11 +276,12 @@ impl ClusterSnapshotBuilder {
             return Ok(data);
         }
         let mut record = 0;
-        for piece in data.chunks(limits::RAFT_SNAPSHOT_WRITE_BYTES) {
-            let piece = data.slice_ref(piece);
+        let size = limits::RAFT_SNAPSHOT_WRITE_BYTES;
+        for offset in (0..data.len()).step_by(size) {
+            let data = Arc::clone(&data);
             record = self
                 .disk
-                .run(move |file| file.stage_snapshot(record, &piece))
+                .run(move |file| file.stage_snapshot(record, &data.read(offset, size)))
                 .await?;
         }
         let meta = self.applied.meta();
@@ -303,7 +301,7 @@ impl RaftSnapshotBuilder<TypeConfig> for ClusterSnapshotBuilder {
     }
 }
 
-fn snapshot(meta: RaftSnapshotMeta, data: Bytes) -> Snapshot {
+fn snapshot(meta: RaftSnapshotMeta, data: Arc<EncodedState>) -> Snapshot {
     Snapshot {
         meta,
         snapshot: Box::new(data),

@@ -1,8 +1,9 @@
 //! openraft's type configuration, and aliases for its generic types.
 
-use bytes::Bytes;
+use std::sync::Arc;
+
 use openraft::{AsyncRuntime, BasicNode, Entry, SnapshotMeta, StoredMembership};
-use rollcall_core::meta::cluster::{ClusterCommand, CommandResult};
+use rollcall_core::meta::cluster::{ClusterCommand, CommandResult, EncodedState};
 #[cfg(not(test))]
 pub(crate) use rollcall_io::raft_runtime::ExecutorRuntime as Runtime;
 
@@ -19,7 +20,7 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = BasicNode,
         Entry = Entry<TypeConfig>,
-        SnapshotData = Bytes,
+        SnapshotData = Arc<EncodedState>,
         AsyncRuntime = super::patient_runtime::PatientRuntime,
 );
 

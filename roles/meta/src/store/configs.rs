@@ -10,13 +10,21 @@ use redb::{
 };
 use rollcall_core::meta::config::{ConfigChange, ConfigEntry, ConfigStore};
 
-use crate::database::{decode, encode};
+use crate::database::{METADATA, decode, encode, read_metadata};
 
 /// Created by the first entry.
 const CONFIGS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("configs");
 
-/// Reads all entries.
+/// The key of the end of the history in the metadata table.
+const CURSOR_KEY: &str = "config_cursor";
+
+/// Reads all entries and the end of their history.
 pub(super) fn read(database: &Database) -> Result<ConfigStore, redb::Error> {
+    let cursor = read_metadata(database, CURSOR_KEY)?.and_then(|it| decode(&it)?);
+    Ok(read_entries(database)?.with_cursor(cursor))
+}
+
+fn read_entries(database: &Database) -> Result<ConfigStore, redb::Error> {
     let table = match database.begin_read()?.open_table(CONFIGS) {
         Err(TableError::TableDoesNotExist(_)) => return Ok(ConfigStore::default()),
         table => table?,
@@ -33,6 +41,11 @@ pub(super) fn write(
     stored: &ConfigStore,
     after: &ConfigStore,
 ) -> Result<(), redb::Error> {
+    if stored.cursor() != after.cursor() {
+        write
+            .open_table(METADATA)?
+            .insert(CURSOR_KEY, &*encode(&after.cursor()))?;
+    }
     let mut changes = stored.changes_to(after).peekable();
     if changes.peek().is_none() {
         return Ok(());

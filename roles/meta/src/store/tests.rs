@@ -335,13 +335,13 @@ fn another_format_is_refused_by_its_number() {
     let directory = directory();
     let (store, _) = SettingsStore::open(directory.path()).expect("the first start");
     let database = store.database.expect("open");
-    overwrite_format(&database, SPEC.format_with_configs + 1, None);
+    overwrite_format(&database, SPEC.upgraded_format + 1, None);
     drop(database);
 
     let refused = SettingsStore::open(directory.path()).expect_err("a newer format");
 
     assert!(
-        matches!(refused, OpenError::Format { found, .. } if found == SPEC.format_with_configs + 1),
+        matches!(refused, OpenError::Format { found, .. } if found == SPEC.upgraded_format + 1),
         "{refused}"
     );
     assert!(

@@ -17,6 +17,10 @@ use rollcall_base::runtime::messages::{ToControl, ToCore};
 use rollcall_core::cluster::slots::{NodeState, Slot, SlotRow, SlotTable, TableChange};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
+use rollcall_core::meta::config::{
+    ConfigAuthor, ConfigVersion, ConfigWrite, VersionPage, VersionQuery,
+};
+
 use rollcall_core::meta::membership::Problem;
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
@@ -196,18 +200,37 @@ impl admin::AdminNode for Control {
         }
     }
 
+    fn write_config(&self, write: ConfigWrite) -> Pending<Result<ProposalOutcome, ProposalError>> {
+        self.settings.write_config(write, self.committer())
+    }
+
+    fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
+        Box::pin(Rc::clone(&self.settings).read_history(move |it| it.page(&query)))
+    }
+
+    fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {
+        Box::pin(Rc::clone(&self.settings).read_history(move |it| it.version(id)))
+    }
+
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {
         let admitted = self.settings.state().admit(&command);
-        let (member, settings) = (self.member.get().cloned(), Rc::clone(&self.settings));
-        let commit = move |command| -> Pending<_> {
-            match &member {
-                Some(member) => Box::pin(Rc::clone(member).commit_admin_command(command)),
-                None => Rc::clone(&settings).propose_standalone(command),
-            }
-        };
+        let commit = self.committer();
         let result: Pending<_> = match (admitted, command) {
             (Err(why), _) => Box::pin(ready(Err(ProposalError::Oversized(why)))),
-            (Ok(()), MetaCommand::Config(command)) => self.settings.write_config(command, commit),
+            (Ok(()), MetaCommand::Config(command)) => self.write_config(ConfigWrite::new(
+                command,
+                ConfigAuthor::default(),
+                self.wall_ms(),
+            )),
+            (Ok(()), command) if self.meta().wants_upgrade(&command) => {
+                let settings = Rc::clone(&self.settings);
+                Box::pin(async move {
+                    match settings.upgrade(&commit).await {
+                        Ok(()) | Err(ProposalError::Refused(_)) => commit(command).await,
+                        Err(error) => Err(error),
+                    }
+                })
+            }
             (Ok(()), command) => commit(command),
         };
         let refused = Rc::clone(&self.refused_settings);

@@ -4,21 +4,29 @@ use rollcall_admin::{AdminNode, ProposalError, audit_change};
 use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::config::ConfigOutcome;
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
-use rollcall_core::meta::config::{ConfigCommand, ConfigRefusal};
-use rollcall_core::meta::{MetaCommand, MetaRefusal};
+use rollcall_core::meta::MetaRefusal;
+use rollcall_core::meta::config::{ConfigAuthor, ConfigCommand, ConfigRefusal, ConfigWrite};
 
 use super::Control;
 
 impl Control {
-    /// Commits a write that the guard has allowed. An operator's change is audited.
-    pub(super) async fn write_config(
+    /// Commits a write that the guard has allowed. An operator's change also counts as an admin change.
+    pub(super) async fn write_for_client(
         &self,
         caller: Caller,
         command: ConfigCommand,
     ) -> Result<ConfigOutcome, Refusal> {
         let is_audited = caller.is_operator && AccessKey::any_exists(&self.settings.state());
         let audited = is_audited.then(|| describe(&command));
-        match self.propose(MetaCommand::Config(command)).await {
+        let author = ConfigAuthor {
+            name: caller.principal.as_ref().map_or("", |it| &it.name).into(),
+            address: Some(caller.peer.ip().to_canonical()),
+            protocol: caller.protocol.as_str().into(),
+        };
+        match self
+            .write_config(ConfigWrite::new(command, author, self.wall_ms()))
+            .await
+        {
             Ok(outcome) => {
                 if let Some((action, params)) = audited
                     && outcome.applied.changed_configs() > 0

@@ -30,7 +30,7 @@ impl Control {
             ControlRequest::Store(request) => ControlResponse::Store(self.store(*request).await),
             ControlRequest::Config(request) => {
                 let (caller, command) = *request;
-                ControlResponse::Config(self.write_config(caller, command).await)
+                ControlResponse::Config(self.write_for_client(caller, command).await)
             }
             ControlRequest::ClusterPorts => {
                 ControlResponse::ClusterPorts(self.cluster_ports().await)

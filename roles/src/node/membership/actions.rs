@@ -59,6 +59,7 @@ impl ClusterMember {
                 self.local.set_incarnation(incarnation);
             }
             Action::ApplySettings(command) => self.apply_settings(&command),
+            Action::RecordVersions(versions) => self.record_versions(versions),
             Action::ReplaceSettings => self.replace_settings(),
             Action::BackUpSettings => {
                 if let Some(settings) = self.node.settings.upgrade() {

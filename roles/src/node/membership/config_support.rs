@@ -1,9 +1,9 @@
-//! Keeps configuration entries and the nodes of earlier releases apart.
+//! Keeps the settings and the nodes that could not read them apart.
 //!
-//! Before the first entry, such a node blocks writes. After it, such a node gets no link.
+//! Such a node blocks the first command of a later link protocol. After it, such a node gets no link.
 
 use rollcall_core::meta::cluster::ClusterCommand;
-use rollcall_core::meta::config::{CONFIG_PROTOCOL, ConfigRefusal, NodeSupport};
+use rollcall_core::meta::config::{ConfigRefusal, NodeSupport};
 
 use super::member::ClusterMember;
 
@@ -14,11 +14,12 @@ impl ClusterMember {
         &self,
         command: &ClusterCommand,
     ) -> Result<(), ConfigRefusal> {
-        if !command.is_config() || self.uses_configs() {
+        if command.protocol() <= self.state().settings().protocol() {
             return Ok(());
         }
         let links = self.local.link_table().links();
         ConfigRefusal::check_support(
+            command.protocol(),
             links
                 .iter()
                 .map(|link| NodeSupport::of(&link.hello.identity)),
@@ -27,12 +28,7 @@ impl ClusterMember {
 
     /// Refuses the nodes that cannot read this node's state.
     pub(super) fn exclude_earlier_releases(&self) {
-        if self.uses_configs() {
-            self.local.require_protocol(CONFIG_PROTOCOL);
-        }
-    }
-
-    fn uses_configs(&self) -> bool {
-        self.state().settings().configs().is_used()
+        self.local
+            .require_protocol(self.state().settings().protocol());
     }
 }

@@ -62,6 +62,10 @@ pub(crate) struct ClusterMember {
 
 impl ClusterMember {
     pub(super) fn new(options: MemberOptions, links: Links, node: LocalNode) -> Self {
+        let share = node
+            .settings
+            .upgrade()
+            .map_or(0, |it| it.config_memory.borrow().share());
         Self {
             local: Arc::clone(&options.raft_options.local),
             clients: ClientCounts::new(options.machine.me().id, options.balance_after),
@@ -71,7 +75,7 @@ impl ClusterMember {
             sources: ConsensusSources::default(),
             raft_options: options.raft_options,
             is_changing_roles: Cell::default(),
-            state_server: StateServer::default(),
+            state_server: StateServer::new(share / 2),
             slot_stats: RefCell::default(),
             timer: Cell::default(),
             waiters: RefCell::default(),
@@ -84,6 +88,8 @@ impl ClusterMember {
         rt::spawn(Rc::clone(self).balance_clients());
         rt::spawn(Rc::clone(self).guard_time_scale());
         rt::spawn(Rc::clone(self).mark_uptime());
+        rt::spawn(Rc::clone(self).fill_history_gaps());
+        rt::spawn(Rc::clone(self).learn_config_shares());
     }
 
     /// Passes an event to the machine. What follows from it is done after the current task yields,

@@ -1,7 +1,8 @@
 //! The messages between the control executors of nodes.
 
 use rollcall_core::cluster::link::{LinkTopic, compression};
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult};
+use rollcall_core::limits;
+use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, CommandResult, EncodedState};
 use rollcall_core::meta::consensus::{LogIndex, NotCommitted};
 use rollcall_core::model::names::NodeId;
 use rollcall_meta::database::{decode, encode};
@@ -138,6 +139,19 @@ pub(super) enum PayloadContent {
 }
 
 impl Payload {
+    pub(super) fn of_state(index: LogIndex, encoded: &EncodedState) -> Self {
+        let mut checksum = crc32fast::Hasher::new();
+        encoded
+            .pieces(limits::STATE_PIECE_BYTES_MAX)
+            .for_each(|piece| checksum.update(&piece));
+        Self {
+            content: PayloadContent::State,
+            index,
+            bytes: encoded.len(),
+            checksum: checksum.finalize(),
+        }
+    }
+
     pub(super) fn of(content: PayloadContent, index: LogIndex, encoded: &[u8]) -> Self {
         Self {
             content,

@@ -13,14 +13,17 @@ use rollcall_admin::{AdminPeerQuery, PeerError, Pending};
 use rollcall_base::runtime::messages::ForwardedRequest;
 use rollcall_core::gateway::probes::NodePorts;
 use rollcall_core::limits;
+use rollcall_core::meta::UPGRADE_PROTOCOL;
 use rollcall_core::meta::consensus::NotCommitted;
 use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
 use rollcall_io::executor::rt;
 use rollcall_io::interfaces;
 use rollcall_meta::database::{decode, encode};
+use rollcall_meta::store::VersionBytes;
 use serde::{Deserialize, Serialize};
 
+use super::config_sync::VersionsRequest;
 use super::member::ClusterMember;
 use super::messages::NODE_REQUEST;
 
@@ -59,6 +62,10 @@ enum NodeRequestKind {
     Forwarded(ForwardedRequest),
     /// The response is [`NodePorts`].
     Ports,
+    /// The response is the memory that the node gives to configuration entries.
+    ConfigShare,
+    /// The response is a list of [`VersionBytes`].
+    ConfigVersions(VersionsRequest),
 }
 
 impl NodeRequestKind {
@@ -67,13 +74,15 @@ impl NodeRequestKind {
         match self {
             Self::AdminQuery(query) => query.protocol(),
             Self::Ports => 3,
+            Self::ConfigShare | Self::ConfigVersions(_) => UPGRADE_PROTOCOL,
             _ => 1,
         }
     }
 
     fn timeout(&self) -> Duration {
         match self {
-            Self::Counts | Self::Clients => COUNT_TIMEOUT,
+            Self::Counts | Self::Clients | Self::ConfigShare => COUNT_TIMEOUT,
+            Self::ConfigVersions(_) => limits::STATE_REQUEST_TIMEOUT,
             Self::AdminQuery(_) => peer_queries::TIMEOUT,
             Self::RunMeta(_) | Self::RemoveVoter(_) => META_CHANGE_TIMEOUT,
             Self::Forwarded(_) => limits::NACOS_FORWARD_TIMEOUT,
@@ -95,6 +104,28 @@ impl ClusterMember {
     pub(crate) fn ports_of(self: &Rc<Self>, node: NodeId) -> Pending<Option<NodePorts>> {
         let response = self.request(node, NodeRequestKind::Ports);
         Box::pin(async move { decode(&response.await.ok()?) })
+    }
+
+    pub(super) async fn config_share_of(self: &Rc<Self>, node: NodeId) -> Option<usize> {
+        decode(
+            &self
+                .request(node, NodeRequestKind::ConfigShare)
+                .await
+                .ok()?,
+        )
+    }
+
+    pub(super) async fn version_records_of(
+        self: &Rc<Self>,
+        node: NodeId,
+        request: VersionsRequest,
+    ) -> Option<Vec<VersionBytes>> {
+        decode(
+            &self
+                .request(node, NodeRequestKind::ConfigVersions(request))
+                .await
+                .ok()?,
+        )
     }
 
     /// Runs an admin query on a node. The request is sent before the future is polled.
@@ -159,6 +190,12 @@ impl ClusterMember {
             NodeRequestKind::RunMeta(runs) => Some(encode(&self.set_meta_role(runs).await)),
             NodeRequestKind::RemoveVoter(node) => Some(encode(&self.remove_voter(node).await)),
             NodeRequestKind::Forwarded(forwarded) => self.node.execute_forwarded(forwarded).await,
+            NodeRequestKind::ConfigShare => Some(encode(
+                &self.node.settings.upgrade()?.config_memory.borrow().share(),
+            )),
+            NodeRequestKind::ConfigVersions(request) => {
+                Some(encode(&self.on_versions_request(request).await?))
+            }
             NodeRequestKind::Ports => {
                 let interfaces = interfaces::all_addresses();
                 Some(encode(&NodePorts::of_node(

@@ -21,6 +21,8 @@ pub(super) struct RecentCommands {
     from: LogIndex,
     /// The larger limit applies, because a follower is catching up.
     is_extended: bool,
+    /// Lowers that limit on a node with little memory.
+    pub(super) extended_bytes_max: Option<usize>,
 }
 
 impl RecentCommands {
@@ -100,7 +102,12 @@ impl RecentCommands {
 
     fn is_over_limit(&self) -> bool {
         if self.is_extended {
-            return self.bytes > limits::META_CATCH_UP_BYTES_MAX;
+            let limit = self.extended_bytes_max.unwrap_or(usize::MAX);
+            return self.bytes
+                > limit.clamp(
+                    limits::META_BACKLOG_BYTES_MAX,
+                    limits::META_CATCH_UP_BYTES_MAX,
+                );
         }
         self.commands.len() > limits::META_BACKLOG_COMMANDS_MAX
             || self.bytes > limits::META_BACKLOG_BYTES_MAX

@@ -39,6 +39,8 @@ pub(super) struct ConsensusSources {
     /// Set while the Raft thread is about to exit, so that later proposals would get no result.
     pub(super) is_raft_stopping: Cell<bool>,
     pending: RefCell<BTreeMap<ProposalId, PendingProposal>>,
+    /// The number of commands that are being committed in pieces.
+    pub(super) uploads: Cell<usize>,
     pub(super) commit_latency: Cell<LatencyTotals>,
 }
 
@@ -56,7 +58,7 @@ struct PendingProposal {
 
 /// The result of a proposal, and the replies of this node's cores to the command.
 pub(super) struct ProposalResult {
-    outcome: Result<CommandResult, NotCommitted>,
+    pub(super) outcome: Result<CommandResult, NotCommitted>,
     core_replies: Option<CoreReplies>,
 }
 
@@ -76,6 +78,14 @@ impl ConsensusSources {
         };
         // A write that changes no configuration entry is answered without a commit.
         let is_committed = match outcome {
+            // Each piece of a large command has been counted.
+            _ if pending
+                .admin_command
+                .as_ref()
+                .is_some_and(MetaCommand::is_large) =>
+            {
+                false
+            }
             Ok(result)
                 if pending
                     .admin_command
@@ -177,7 +187,12 @@ impl ClusterMember {
 
     /// A source that was stopped still delivers its results, and the commands before them. Only its
     /// view of the leader is outdated.
-    fn on_consensus(self: &Rc<Self>, source: Source, is_current: bool, event: ConsensusEvent) {
+    pub(super) fn on_consensus(
+        self: &Rc<Self>,
+        source: Source,
+        is_current: bool,
+        event: ConsensusEvent,
+    ) {
         match &event {
             ConsensusEvent::ProposalResult(proposal, outcome) => {
                 self.sources.on_result(*proposal, outcome)
@@ -217,6 +232,12 @@ impl ClusterMember {
         };
         // Bounded by the sources' limits of pending proposals.
         self.sources.pending.borrow_mut().insert(proposal, pending);
+        if let ClusterCommand::Admin(command) = &command
+            && self.state().settings().is_upgraded()
+            && command.is_large()
+        {
+            return rt::spawn(Rc::clone(self).upload(source, proposal, command.clone()));
+        }
         let outcome = match self.check_config_support(&command) {
             Ok(()) if self.sources.submit(source, proposal, command) => return,
             Ok(()) => Err(NotCommitted::Busy),
@@ -243,7 +264,7 @@ impl ClusterMember {
         })
     }
 
-    async fn propose(self: &Rc<Self>, command: ClusterCommand) -> ProposalResult {
+    pub(super) async fn propose(self: &Rc<Self>, command: ClusterCommand) -> ProposalResult {
         let source = self.machine().source();
         self.propose_to(source, command).await
     }
@@ -296,7 +317,9 @@ impl ClusterMember {
                 result.outcome,
                 Err(NotCommitted::Unknown | NotCommitted::LogFailed)
             );
-            if let MetaCommand::ConfigBatch(batch) = &mut command {
+            if let MetaCommand::ConfigBatch(batch) | MetaCommand::RecordedBatch(batch, _) =
+                &mut command
+            {
                 // The failure of a retry says nothing about the earlier proposal.
                 if batch.is_retry && !matches!(result.outcome, Ok(Ok(_))) {
                     result.outcome = Err(NotCommitted::Unknown);

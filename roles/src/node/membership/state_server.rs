@@ -10,7 +10,7 @@ use std::rc::Rc;
 use rollcall_core::cluster::link::{LinkTopic, Peer};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterState};
+use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, EncodedState};
 use rollcall_core::meta::consensus::LogIndex;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::clock::Clock;
@@ -33,7 +33,7 @@ pub(super) struct StateServer(Rc<ServerState>);
 struct ServerState {
     recent: RefCell<RecentCommands>,
     leader: Cell<Option<NodeId>>,
-    snapshot: RefCell<Option<(Payload, Vec<u8>)>>,
+    snapshot: RefCell<Option<(Payload, EncodedState)>>,
     is_encoding: Cell<bool>,
     /// When a follower that is catching up was last served.
     used_at: Cell<Instant>,
@@ -42,6 +42,13 @@ struct ServerState {
 }
 
 impl StateServer {
+    /// Creates a server that retains up to this many bytes of commands while a follower catches up.
+    pub(super) fn new(backlog_bytes_max: usize) -> Self {
+        let server = Self::default();
+        server.0.recent.borrow_mut().extended_bytes_max = Some(backlog_bytes_max);
+        server
+    }
+
     /// Records a command that this node has applied.
     pub(super) fn on_committed(&self, index: LogIndex, command: &ClusterCommand) {
         self.0.recent.borrow_mut().add(index, command);
@@ -183,7 +190,7 @@ impl StateServer {
             PayloadContent::Command => recent.at(payload.index)?,
             PayloadContent::State => {
                 let (_, encoded) = snapshot.as_ref().filter(|(held, _)| *held == payload)?;
-                encoded.as_slice()
+                return Some(encoded.read(offset, bytes_max));
             }
         };
         let rest = encoded.get(offset..)?;
@@ -222,8 +229,8 @@ impl StateServer {
     /// Encodes on another thread, because this one must keep up with the leases.
     async fn encode_snapshot(self, index: LogIndex, state: ClusterState) {
         let snapshot = rt::on_thread(move || {
-            let encoded = encode(&state);
-            (Payload::of(PayloadContent::State, index, &encoded), encoded)
+            let encoded = EncodedState::of(&state);
+            (Payload::of_state(index, &encoded), encoded)
         });
         let snapshot = snapshot.await;
         if snapshot.is_none() {

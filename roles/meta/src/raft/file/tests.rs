@@ -6,6 +6,7 @@ use openraft::{CommittedLeaderId, EntryPayload, Membership, StoredMembership};
 use redb::StorageBackend;
 use rollcall_core::cluster::slots::SlotCount;
 use rollcall_core::meta::MetaCommand;
+use rollcall_core::meta::cluster::ClusterState;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId};
 use rollcall_core::meta::config::ConfigBatch;
 use tempfile::TempDir;
@@ -47,6 +48,12 @@ fn command(index: u64) -> LogEntry {
     }
 }
 
+fn state_of(bytes: &[u8]) -> EncodedState {
+    let mut state = EncodedState::default();
+    state.push(bytes);
+    state
+}
+
 fn meta(index: u64) -> RaftSnapshotMeta {
     let voters = Membership::new(vec![[NODE].into()], None);
     RaftSnapshotMeta {
@@ -62,7 +69,7 @@ fn filled(directory: &TempDir) -> RaftFile {
     file.save_vote(&Vote::new_committed(3, NODE)).expect("room");
     let entries: Vec<_> = (0..10).map(command).collect();
     file.append(&entries, Some(log_id(7))).expect("room");
-    file.save_snapshot(&meta(4), &[0; 3 * CHUNK_BYTES / 2])
+    file.save_snapshot(&meta(4), &state_of(&[0; 3 * CHUNK_BYTES / 2]))
         .expect("room");
     file.purge(log_id(2)).expect("room");
     file
@@ -128,10 +135,13 @@ fn a_batch_is_bounded_by_bytes_and_has_one_entry_at_least() {
 fn an_older_snapshot_never_replaces_a_newer_one() {
     let file = filled(&directory());
 
-    file.save_snapshot(&meta(3), b"older").expect("room");
+    file.save_snapshot(&meta(3), &state_of(b"older"))
+        .expect("room");
     let stored = file.snapshot().expect("sound").expect("it was written").0;
-    file.save_snapshot(&meta(8), b"newer").expect("room");
+    file.save_snapshot(&meta(8), &state_of(b"newer"))
+        .expect("room");
     let (newest, data) = file.snapshot().expect("sound").expect("it was written");
+    let data = data.read(0, usize::MAX);
 
     assert_eq!((stored, newest), (meta(4), meta(8)));
     assert_eq!(data, b"newer");
@@ -143,8 +153,10 @@ fn an_installed_snapshot_purges_the_entries_that_it_includes() {
     let file = filled(&directory);
     assert_eq!(file.has_snapshot_of(log_id(20)), Ok(false));
 
-    file.install_snapshot(&meta(20), b"state").expect("room");
-    file.install_snapshot(&meta(15), b"older").expect("room");
+    file.install_snapshot(&meta(20), &state_of(b"state"))
+        .expect("room");
+    file.install_snapshot(&meta(15), &state_of(b"older"))
+        .expect("room");
 
     assert_eq!(file.has_snapshot_of(log_id(20)), Ok(true));
     assert_eq!(file.purged(), Ok(Some(log_id(20))));
@@ -207,7 +219,7 @@ fn a_full_disk_refuses_entries_by_name_of_the_file_and_loses_none_that_it_took()
     file.append(&[command(0)], None).expect("room");
     disk.fill();
 
-    let snapshot = file.save_snapshot(&meta(0), &[7; 2 << 20]);
+    let snapshot = file.save_snapshot(&meta(0), &state_of(&[7; 2 << 20]));
     drop(file);
     let full = RaftFile::open(disk.path(), NODE).expect("a start on a full disk");
     let stored = (full.vote(), full.last());
@@ -360,14 +372,16 @@ fn a_staged_snapshot_replaces_the_stored_one_only_when_it_is_complete_and_newer(
 
     stage();
     assert!(file.snapshot().expect("sound") == before);
-    file.save_staged_snapshot(&meta(3), &data).expect("room");
+    file.save_staged_snapshot(&meta(3), &state_of(&data))
+        .expect("room");
     assert!(file.snapshot().expect("sound") == before);
     file.stage_snapshot(20, b"left by an interrupted snapshot")
         .expect("room");
     stage();
-    file.save_staged_snapshot(&meta(8), &data).expect("room");
+    file.save_staged_snapshot(&meta(8), &state_of(&data))
+        .expect("room");
 
-    assert!(file.snapshot().expect("sound") == Some((meta(8), data)));
+    assert!(file.snapshot().expect("sound") == Some((meta(8), state_of(&data))));
 }
 
 #[test]
@@ -389,7 +403,7 @@ fn the_format_rises_with_the_first_config_command_in_the_log_or_in_a_snapshot() 
         .append(&[LogEntry { log_id, payload }], None)
         .expect("room");
     by_snapshot
-        .install_snapshot(&meta(20), &encode(&state))
+        .install_snapshot(&meta(20), &state_of(&encode(&state)))
         .expect("room");
 
     for file in [by_log, by_snapshot] {

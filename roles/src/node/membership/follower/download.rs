@@ -1,8 +1,7 @@
-//! Reassembles a payload from its pieces, and sizes the pieces for the link.
-
-use std::time::Duration;
+//! Reassembles a payload from its pieces.
 
 use rollcall_core::limits;
+use rollcall_core::meta::cluster::EncodedState;
 use rollcall_core::meta::consensus::ConsensusEvent;
 use rollcall_meta::database::decode;
 
@@ -11,7 +10,21 @@ use crate::node::membership::messages::{Payload, PayloadContent, Wanted};
 /// The received part of one payload.
 pub(super) struct Download {
     payload: Payload,
-    received: Vec<u8>,
+    received: Received,
+}
+
+enum Received {
+    State(EncodedState),
+    Command(Vec<u8>),
+}
+
+impl Received {
+    fn len(&self) -> usize {
+        match self {
+            Self::State(state) => state.len(),
+            Self::Command(bytes) => bytes.len(),
+        }
+    }
 }
 
 impl Download {
@@ -20,9 +33,11 @@ impl Download {
         if let Some(same) = previous.filter(|previous| previous.payload == payload) {
             return Some(same);
         }
-        let mut received = Vec::new();
-        let has_room = payload.bytes <= limits::STATE_TRANSFER_BYTES_MAX
-            && received.try_reserve_exact(payload.bytes).is_ok();
+        let received = match payload.content {
+            PayloadContent::State => Received::State(EncodedState::default()),
+            PayloadContent::Command => Received::Command(Vec::new()),
+        };
+        let has_room = payload.bytes <= limits::STATE_TRANSFER_BYTES_MAX;
         has_room.then_some(Self { payload, received })
     }
 
@@ -37,7 +52,10 @@ impl Download {
         let missing = self.payload.bytes - self.received.len();
         let fits = (1..=missing).contains(&piece.len());
         if fits {
-            self.received.extend_from_slice(piece);
+            match &mut self.received {
+                Received::State(state) => state.push(piece),
+                Received::Command(bytes) => bytes.extend_from_slice(piece),
+            }
         }
         fits
     }
@@ -45,47 +63,14 @@ impl Download {
     /// Decodes the payload. `None` if the bytes are not those that were offered.
     pub(super) fn finish(self) -> Option<ConsensusEvent> {
         let Payload { content, index, .. } = self.payload;
-        if Payload::of(content, index, &self.received) != self.payload {
-            return None;
-        }
-        Some(match content {
-            PayloadContent::State => ConsensusEvent::Snapshot(index, decode(&self.received)?),
-            PayloadContent::Command => ConsensusEvent::Committed(index, decode(&self.received)?),
-        })
-    }
-}
-
-/// The size of the next piece. One piece is in flight at a time, so a long link needs large pieces,
-/// and on a slow link they must be small because other messages wait behind them.
-#[derive(Debug)]
-pub(super) struct PieceSize {
-    bytes: usize,
-    /// The shortest time that a piece has taken, which estimates the round trip.
-    fastest: Duration,
-}
-
-impl Default for PieceSize {
-    fn default() -> Self {
-        Self {
-            bytes: limits::STATE_PIECE_BYTES_MIN,
-            fastest: Duration::MAX,
-        }
-    }
-}
-
-impl PieceSize {
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Adapts the size to the time that a full piece took.
-    pub(super) fn on_piece(&mut self, elapsed: Duration) {
-        self.fastest = self.fastest.min(elapsed);
-        let delay = elapsed - self.fastest;
-        if delay > limits::STATE_PIECE_DELAY_MAX || elapsed > limits::STATE_PIECE_DURATION_MAX {
-            self.bytes = (self.bytes / 2).max(limits::STATE_PIECE_BYTES_MIN);
-        } else if delay < limits::STATE_PIECE_DELAY_MAX / 2 {
-            self.bytes = (self.bytes * 2).min(limits::STATE_PIECE_BYTES_MAX);
+        match self.received {
+            Received::State(state) if Payload::of_state(index, &state) == self.payload => {
+                Some(ConsensusEvent::Snapshot(index, Box::new(state.decode()?)))
+            }
+            Received::Command(bytes) if Payload::of(content, index, &bytes) == self.payload => {
+                Some(ConsensusEvent::Committed(index, decode(&bytes)?))
+            }
+            _ => None,
         }
     }
 }
@@ -136,27 +121,5 @@ mod tests {
         assert!(!begun(payload, &encoded[..1]).add(&[]));
         assert!(!begun(payload, &encoded[..1]).add(&encoded));
         assert_eq!(begun(payload, &encoded).finish(), None);
-    }
-
-    /// The times in seconds for which successive pieces occupy a link.
-    fn occupation(round_trip_ms: u64, bytes_per_second: f64) -> Vec<f64> {
-        let mut size = PieceSize::default();
-        let mut next = || {
-            let seconds = size.bytes() as f64 / bytes_per_second;
-            size.on_piece(Duration::from_millis(round_trip_ms) + Duration::from_secs_f64(seconds));
-            seconds
-        };
-        (0..20).map(|_| next()).collect()
-    }
-
-    #[test]
-    fn pieces_grow_on_a_long_link_and_stay_brief_on_a_slow_one() {
-        let largest = limits::STATE_PIECE_BYTES_MAX as f64 / 1e8;
-        assert_eq!(occupation(300, 1e8).last(), Some(&largest));
-
-        for bytes_per_second in [3e4, 1e5, 3e5, 1e6, 1e7] {
-            let times = occupation(1, bytes_per_second);
-            assert!(times.iter().all(|time| *time < 0.6), "{times:?}");
-        }
     }
 }

@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
+use rollcall_core::cluster::link::PieceSize;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::consensus::{ConsensusEvent, LogIndex};
@@ -13,7 +14,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_meta::database::{decode, encode};
 
-use super::download::{Download, PieceSize};
+use super::download::Download;
 use super::{FollowerState, POLL_PAUSE, RETRY_INTERVAL};
 use crate::node::membership::messages::{
     ClusterChanges, FOLLOW, FollowRequest, FollowResponse, Payload, PayloadContent, TRANSFER,

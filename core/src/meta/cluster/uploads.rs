@@ -1,0 +1,163 @@
+//! Large admin commands, which enter the log in pieces.
+//!
+//! A proposer commits one piece at a time. So no link carries much at once, and heartbeats and other
+//! commands pass between the pieces. The command takes effect with its last piece, or not at all.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use super::ClusterRefusal;
+use crate::limits;
+use crate::meta::MetaCommand;
+
+/// Identifies one attempt to commit a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct UploadId {
+    incarnation: u64,
+    number: u64,
+}
+
+/// A part of an encoded [`MetaCommand`].
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommandPiece {
+    upload: UploadId,
+    index: usize,
+    is_last: bool,
+    bytes: Arc<ByteBuf>,
+}
+
+/// The pieces of each incomplete command. The command that has been idle longest is first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Uploads(Vec<(UploadId, Vec<CommandPiece>)>);
+
+impl CommandPiece {
+    /// Splits a command. `number` must be new for the proposer's `incarnation`.
+    pub fn split(
+        command: &MetaCommand,
+        incarnation: u64,
+        number: u64,
+    ) -> impl ExactSizeIterator<Item = Self> + use<> {
+        let encoded =
+            bincode::serialize(command).expect("strings, numbers and lists always serialize");
+        let size = limits::COMMAND_PIECE_BYTES;
+        (0..encoded.len().div_ceil(size)).map(move |index| {
+            let rest = &encoded[index * size..];
+            Self {
+                upload: UploadId {
+                    incarnation,
+                    number,
+                },
+                index,
+                is_last: rest.len() <= size,
+                bytes: Arc::new(ByteBuf::from(&rest[..rest.len().min(size)])),
+            }
+        })
+    }
+
+    /// Whether the piece completes its command.
+    pub fn is_last(&self) -> bool {
+        self.is_last
+    }
+}
+
+impl fmt::Debug for CommandPiece {
+    /// Omits the bytes, which may hold passwords.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "piece {} of {:?}", self.index, self.upload)
+    }
+}
+
+impl Uploads {
+    /// Returns the command that a piece completes. A repeated piece has no effect.
+    pub(super) fn add(
+        &mut self,
+        piece: CommandPiece,
+    ) -> Result<Option<MetaCommand>, ClusterRefusal> {
+        let (id, is_last) = (piece.upload, piece.is_last);
+        let position = self.0.iter().position(|(other, _)| *other == id);
+        let received = position.map_or(0, |at| self.0[at].1.len());
+        if piece.index < received {
+            return Ok(None);
+        } else if piece.index > received || piece.bytes.len() > limits::COMMAND_PIECE_BYTES {
+            return Err(ClusterRefusal::Incomplete);
+        }
+        let mut pieces = position.map_or_else(Vec::new, |at| self.0.remove(at).1);
+        pieces.push(piece);
+        if is_last {
+            let parts: Vec<_> = pieces.iter().map(|it| it.bytes.as_slice()).collect();
+            return bincode::deserialize(&parts.concat())
+                .map(Some)
+                .map_err(|_| ClusterRefusal::Incomplete);
+        }
+        self.0.push((id, pieces));
+        self.evict(id.incarnation);
+        Ok(None)
+    }
+
+    pub(super) fn remove_those_of(&mut self, incarnation: u64) {
+        self.0.retain(|(id, _)| id.incarnation != incarnation);
+    }
+
+    fn evict(&mut self, incarnation: u64) {
+        let mut own = (0..self.0.len()).filter(|&at| self.0[at].0.incarnation == incarnation);
+        if let Some(abandoned) = own.nth_back(limits::UPLOADS_PER_NODE_MAX) {
+            self.0.remove(abandoned);
+        }
+        let mut pieces: usize = self.0.iter().map(|(_, it)| it.len()).sum();
+        while pieces * limits::COMMAND_PIECE_BYTES > limits::UPLOADS_BYTES_MAX {
+            pieces -= self.0.remove(0).1.len();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::config::tests::put;
+
+    fn command(pieces: usize) -> MetaCommand {
+        MetaCommand::Config(put(
+            "a",
+            &"x".repeat((pieces - 1) * limits::COMMAND_PIECE_BYTES),
+        ))
+    }
+
+    #[test]
+    fn a_command_is_complete_once_whatever_is_repeated_or_skipped() {
+        let mut uploads = Uploads::default();
+        let pieces: Vec<_> = CommandPiece::split(&command(3), 1, 1).collect();
+
+        let results = [0, 2, 1, 0, 2, 2].map(|it| uploads.add(pieces[it].clone()));
+
+        let missing = || Err(ClusterRefusal::Incomplete);
+        assert!(
+            results
+                == [
+                    Ok(None),
+                    missing(),
+                    Ok(None),
+                    Ok(None),
+                    Ok(Some(command(3))),
+                    missing()
+                ]
+        );
+        assert_eq!(uploads, Uploads::default());
+    }
+
+    #[test]
+    fn abandoned_commands_are_bounded() {
+        let (mut uploads, command) = (Uploads::default(), command(101));
+        let mut abandon = |incarnation, number| {
+            for piece in CommandPiece::split(&command, incarnation, number).take(100) {
+                assert_eq!(uploads.add(piece), Ok(None));
+            }
+            uploads.0.len()
+        };
+
+        assert_eq!([1, 2, 3, 4].map(|it| abandon(1, it)), [1, 2, 3, 3]);
+        assert_eq!([2, 3, 4].map(|it| abandon(it, 1)), [4, 5, 5]);
+    }
+}
