@@ -117,7 +117,8 @@ impl EntryMap {
         if let Some(stored) = chunk.get_mut(position.offset)
             && stored.key() == entry.key()
         {
-            self.totals.remove(&std::mem::replace(stored, entry));
+            self.totals.remove(stored);
+            *stored = entry;
             return;
         }
         chunk.insert(position.offset, entry);
