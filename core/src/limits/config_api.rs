@@ -8,6 +8,8 @@ use super::frontends::{GRPC_MESSAGE_BYTES_MAX, HTTP_PARTIAL_BYTES_PER_CORE_MIN};
 /// Maximum size of an HTTP request body that publishes or listens to configuration entries. A form
 /// takes up to three bytes for each byte of content.
 pub const CONFIG_FORM_BYTES_MAX: usize = 3 * CONFIG_OLDER_CONTENT_BYTES_MAX + (64 << 10);
+/// Maximum length of a namespace in Nacos before 2.3. The limit of a whole key still applies.
+pub const CONFIG_OLDER_NAMESPACE_BYTES_MAX: usize = 128;
 /// Maximum number of entries that one gRPC connection or long poll listens to. Nacos's SDKs open
 /// another connection for every 3,000.
 pub const CONFIG_LISTENS_PER_CLIENT_MAX: usize = 10_000;

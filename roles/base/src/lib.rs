@@ -5,6 +5,8 @@
 #![forbid(unsafe_code)]
 
 pub mod config;
+pub mod config_archive;
+pub mod config_kind;
 pub mod data;
 pub mod http;
 pub mod runtime;

@@ -1,6 +1,5 @@
 //! `rollcall config`: reads, changes and lists configuration entries through the admin API.
 
-mod archive;
 mod import;
 pub(super) mod upload;
 

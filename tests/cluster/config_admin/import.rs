@@ -59,7 +59,6 @@ fn an_import_stores_nothing_until_all_checks_pass() {
     let large = vec![b'a'; limits::CONFIG_CONTENT_BYTES_MAX + 1];
     let flawed = zipped(&[
         ("G/z", b"old"),
-        ("G/cipher-a", b"1"),
         ("G/large", &large),
         ("G/gbk", b"\xb7\xfe"),
         ("G/empty", b""),
@@ -70,7 +69,6 @@ fn an_import_stores_nothing_until_all_checks_pass() {
         ("README", b"1"),
     ]);
     let named = [
-        "G/cipher-a: encrypted",
         "G/large: too large",
         "G/gbk: the content is not UTF-8",
         "G/empty: the content is empty",
@@ -88,7 +86,7 @@ fn an_import_stores_nothing_until_all_checks_pass() {
     operator.fails(import, &broken, 64, &[".metadata.yml: expected"]);
     assert_eq!(operator.names(""), [""; 0]);
     let report = operator.succeeds(&format!("{import} --skip-invalid"), &flawed);
-    assert!(report.ends_with("1 created, 6 invalid\n"), "{report}");
+    assert!(report.ends_with("1 created, 5 invalid\n"), "{report}");
 
     // The conflict is not in the first request.
     let names: Vec<_> = (0..1_001).map(|number| format!("G/{number}")).collect();

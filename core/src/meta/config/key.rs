@@ -9,6 +9,8 @@ use crate::model::names::Name;
 
 /// The namespace of a request that names none.
 pub const DEFAULT_NAMESPACE: &str = "public";
+/// What a name may have besides letters and digits.
+const SYMBOLS: &str = "_-.:";
 
 /// Names an entry. Keys are ordered by namespace, then group, then dataId.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -45,21 +47,51 @@ pub enum InvalidConfigKey {
         /// The other characters that it may have.
         symbols: &'static str,
     },
+    /// A part has a character that no release of Nacos allows.
+    #[error("invalid {part}: only letters, digits and the characters {SYMBOLS} are allowed")]
+    Symbol {
+        /// The name of the part.
+        part: &'static str,
+    },
 }
 
 impl ConfigKey {
-    /// Checks the parts of a key. A blank namespace is the default one.
+    /// Accepts the names that any release of Nacos stores. A blank namespace is the default one.
     pub fn new(namespace: &str, group: &str, data_id: &str) -> Result<Self, InvalidConfigKey> {
         let namespace = namespace_or_default(namespace);
-        check("dataId", data_id, limits::CONFIG_DATA_ID_BYTES_MAX, "_-.:")?;
-        check("group", group, limits::CONFIG_GROUP_BYTES_MAX, "_-.:")?;
-        let limit = limits::CONFIG_NAMESPACE_BYTES_MAX;
-        check("namespace", namespace, limit, "_-")?;
+        check("dataId", data_id, limits::CONFIG_DATA_ID_BYTES_MAX)?;
+        check("group", group, limits::CONFIG_GROUP_BYTES_MAX)?;
+        check(
+            "namespace",
+            namespace,
+            limits::CONFIG_OLDER_NAMESPACE_BYTES_MAX,
+        )?;
         Ok(Self {
             namespace: namespace.into(),
             group: group.into(),
             data_id: data_id.into(),
         })
+    }
+
+    /// Applies the narrower rules of Nacos 2.5.
+    pub fn check_strict(&self) -> Result<(), InvalidConfigKey> {
+        for (part, text, symbols) in [
+            ("dataId", self.data_id(), SYMBOLS),
+            ("group", self.group(), SYMBOLS),
+            ("namespace", self.namespace(), "_-"),
+        ] {
+            if !text
+                .chars()
+                .all(|it| it.is_ascii_alphanumeric() || symbols.contains(it))
+            {
+                return Err(InvalidConfigKey::Character { part, symbols });
+            }
+        }
+        check(
+            "namespace",
+            self.namespace(),
+            limits::CONFIG_NAMESPACE_BYTES_MAX,
+        )
     }
 
     /// The namespace, which is never empty.
@@ -105,12 +137,7 @@ pub(super) fn namespace_or_default(namespace: &str) -> &str {
     }
 }
 
-fn check(
-    part: &'static str,
-    text: &str,
-    limit: usize,
-    symbols: &'static str,
-) -> Result<(), InvalidConfigKey> {
+fn check(part: &'static str, text: &str, limit: usize) -> Result<(), InvalidConfigKey> {
     let bytes = text.len();
     if text.trim().is_empty() {
         return Err(InvalidConfigKey::Missing { part });
@@ -118,9 +145,11 @@ fn check(
     if bytes > limit {
         return Err(InvalidConfigKey::TooLong { part, bytes, limit });
     }
-    let is_allowed = |it: char| it.is_ascii_alphanumeric() || symbols.contains(it);
-    if !text.chars().all(is_allowed) {
-        return Err(InvalidConfigKey::Character { part, symbols });
+    if !text
+        .chars()
+        .all(|it| it.is_alphanumeric() || SYMBOLS.contains(it))
+    {
+        return Err(InvalidConfigKey::Symbol { part });
     }
     Ok(())
 }

@@ -78,7 +78,12 @@ fn keys_follow_the_rules_of_nacos() {
     assert!(ConfigKey::new("dev_1-a", "g.:", "org.Echo:1.0::provider:a-b_c").is_ok());
     assert_eq!(error("", " ", "a"), "group is required");
     assert_eq!(error("", "g", &long), "dataId of 257 bytes: limit is 256");
-    for (namespace, data_id) in [("a.b", "a"), ("", "a/b"), ("", "a b"), ("", "é")] {
+    assert_eq!(key("a").check_strict(), Ok(()));
+    for (namespace, data_id) in [("a.b", "a"), ("", "商店é"), (&long[..128], "a")] {
+        let older = ConfigKey::new(namespace, "g", data_id).expect("an older name");
+        assert!(older.check_strict().is_err(), "{older}");
+    }
+    for (namespace, data_id) in [("a#b", "a"), ("", "a/b"), ("", "a b"), ("", "*")] {
         assert!(error(namespace, "g", data_id).starts_with("invalid "));
     }
 }

@@ -2,21 +2,14 @@
 
 use std::sync::Arc;
 
+pub(crate) use rollcall_base::config_kind::KINDS;
+use rollcall_base::config_kind::inferred_kind;
+pub use rollcall_base::config_kind::known_kind;
 use rollcall_core::meta::config::{ConfigAttributes, ConfigEntry, ConfigKey};
 use serde::{Deserialize, Serialize};
 
 /// The group of an entry that names none.
 pub const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
-/// Nacos's types, each with its other file extension.
-pub(crate) const KINDS: [(&str, &str); 7] = [
-    ("text", "txt"),
-    ("properties", "properties"),
-    ("yaml", "yml"),
-    ("json", "json"),
-    ("xml", "xml"),
-    ("html", "htm"),
-    ("toml", "toml"),
-];
 /// The prefix of a dataId that makes Nacos encrypt the entry.
 const ENCRYPTED_PREFIX: &str = "cipher-";
 
@@ -68,7 +61,7 @@ impl ConfigRecord {
     }
 
     /// The record from which [`Self::to_entry`] makes the same entry.
-    pub(crate) fn of(entry: &ConfigEntry) -> Self {
+    pub fn of(entry: &ConfigEntry) -> Self {
         let unless_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         Self {
             kind: Some(entry.kind().to_owned()),
@@ -129,24 +122,6 @@ pub fn check_unencrypted(data_id: &str) -> Result<(), String> {
             "encrypted entries (dataId {ENCRYPTED_PREFIX}*) are not supported"
         )),
     }
-}
-
-/// The type with this name or file extension.
-pub fn known_kind(text: &str) -> Result<&'static str, String> {
-    let is = |name: &str| name.eq_ignore_ascii_case(text);
-    let found = KINDS.iter().find(|(kind, other)| is(kind) || is(other));
-    let error = || {
-        format!(
-            "the type must be one of {}",
-            KINDS.map(|it| it.0).join(", ")
-        )
-    };
-    found.map(|(kind, _)| *kind).ok_or_else(error)
-}
-
-fn inferred_kind(data_id: &str) -> &'static str {
-    let (_, extension) = data_id.rsplit_once('.').unwrap_or_default();
-    known_kind(extension).unwrap_or(KINDS[0].0)
 }
 
 /// Describes a JSON error without the value that it quotes.

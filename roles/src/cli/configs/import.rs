@@ -6,8 +6,8 @@ use std::io::BufReader;
 
 use rollcall_admin::configs::import::{ImportAction, ImportReport};
 use rollcall_admin::configs::record::{self, ConfigRecord};
+use rollcall_base::config_archive::{self, Export};
 
-use super::archive::{self, Export};
 use super::upload;
 use crate::cli::args::ImportArgs;
 use crate::cli::client::CommandClient;
@@ -46,14 +46,14 @@ fn read(args: &ImportArgs, namespace: &str) -> Result<(Vec<ConfigRecord>, usize)
         return Err(Error::input(unusable("it is a directory; zip it first")));
     }
     let file = File::open(&args.file).map_err(|error| error.to_string());
-    let export = file.and_then(|file| archive::read(BufReader::new(file), namespace));
+    let export = file.and_then(|file| config_archive::read(BufReader::new(file), namespace));
     let Export {
-        records,
+        entries,
         mut invalid,
         warnings,
     } = export.map_err(|why| Error::input(unusable(&why)))?;
     warnings.iter().for_each(|warning| warn(warning));
-    if records.is_empty() {
+    if entries.is_empty() {
         let why = "it has no entry to import; an export has one file GROUP/DATA_ID for each";
         invalid.push(unusable(why));
         return Err(Error::Input(invalid));
@@ -66,7 +66,12 @@ fn read(args: &ImportArgs, namespace: &str) -> Result<(Vec<ConfigRecord>, usize)
     for why in &invalid {
         warn(&format!("skipped {why}"));
     }
-    Ok((records, invalid.len()))
+    let records = entries.iter().map(|entry| ConfigRecord {
+        created_ms: None,
+        modified_ms: None,
+        ..ConfigRecord::of(entry)
+    });
+    Ok((records.collect(), invalid.len()))
 }
 
 /// Why the plan cannot be carried out, one line each.

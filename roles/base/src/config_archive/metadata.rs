@@ -21,6 +21,8 @@ pub(super) struct Attributes {
     pub(super) kind: Option<String>,
     pub(super) app: Option<String>,
     pub(super) description: Option<String>,
+    pub(super) tags: Option<String>,
+    pub(super) data_key: Option<String>,
     /// The names of the fields that have a value and cannot be imported.
     pub(super) dropped: Vec<String>,
 }
@@ -69,11 +71,14 @@ impl Metadata {
                 return Err(format!("the item at line {line} lacks group or dataId"));
             };
             let (kind, app, description) = (take("type"), take("appName"), take("desc"));
+            let (tags, data_key) = (take("configTags"), take("encryptedDataKey"));
             dropped.extend(fields.into_keys());
             let attributes = Attributes {
                 kind,
                 app,
                 description,
+                tags,
+                data_key,
                 dropped,
             };
             self.items.insert((group, data_id), attributes);
@@ -83,7 +88,7 @@ impl Metadata {
 }
 
 /// How `.meta.yml` names an entry: the last dot of the dataId becomes a tilde.
-fn app_key(group: &str, data_id: &str) -> String {
+pub(super) fn app_key(group: &str, data_id: &str) -> String {
     match data_id.rsplit_once('.') {
         Some((name, extension)) => format!("{group}.{name}~{extension}"),
         None => format!("{group}.{data_id}"),
@@ -188,7 +193,7 @@ mod tests {
     #[test]
     fn every_value_of_an_item_stays_text() {
         let text = "metadata:\n\
-            - appName: '007'\n  configTags: a,b\n  dataId: 1.10\n  desc: |-\n    两\n    lines\n  group: G\n  type: yaml\n\
+            - appName: '007'\n  configTags: a,b\n  use: x\n  dataId: 1.10\n  desc: |-\n    两\n    lines\n  group: G\n  type: yaml\n\
             - {appName: '', dataId: b, desc: null, group: 'null', type: text}\n";
 
         for text in [text.to_owned(), text.replace('\n', "\r\n")] {
@@ -198,7 +203,9 @@ mod tests {
                 kind: Some("yaml".into()),
                 app: Some("007".into()),
                 description: Some("两\nlines".into()),
-                dropped: vec!["configTags".into()],
+                tags: Some("a,b".into()),
+                data_key: None,
+                dropped: vec!["use".into()],
             };
             assert_eq!(metadata.take("G", "1.10"), expected);
             let plain = Attributes {

@@ -1,38 +1,54 @@
-//! Reads the zip file that Nacos exports: one file `GROUP/DATA_ID` for each entry, and metadata.
+//! The zip file that Nacos exports: one file `GROUP/DATA_ID` for each entry, and metadata.
 //!
 //! Nothing is written to disk, and no more is decompressed than the store could hold.
 
 mod layout;
 mod metadata;
+mod writer;
 
 use std::collections::BTreeSet;
 use std::io::{Read, Seek};
 
-use rollcall_admin::configs::record::{self, ConfigRecord};
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
+use rollcall_core::meta::config::{ConfigAttributes, ConfigEntry, ConfigKey};
 use zip::ZipArchive;
 
+use crate::config_kind::{inferred_kind, known_kind};
 use layout::{APP_METADATA, ArchivedFile, Layout, YAML_METADATA};
 use metadata::Metadata;
 
+pub use writer::{ExportFormat, write};
+
 /// The size of a metadata file: about 500 bytes for each entry of a full store.
 const METADATA_BYTES_MAX: usize = 64 << 20;
+/// The memory that parsing takes for each byte of metadata.
+const METADATA_EXPANSION: usize = 16;
 /// How much is decompressed in all.
 const DECOMPRESSED_BYTES_MAX: usize = limits::CONFIG_TOTAL_BYTES_MAX + METADATA_BYTES_MAX;
 
 /// The content of an export.
 #[derive(Default)]
-pub(super) struct Export {
-    pub(super) records: Vec<ConfigRecord>,
+pub struct Export {
+    /// The entries, with 0 as their times.
+    pub entries: Vec<ConfigEntry>,
     /// The entries that cannot be imported, each as `NAME: reason`.
-    pub(super) invalid: Vec<String>,
+    pub invalid: Vec<String>,
     /// What else is left out.
-    pub(super) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Reads an export for a namespace. The error says why the whole file is unusable.
-pub(super) fn read(source: impl Read + Seek, namespace: &str) -> Result<Export, String> {
+pub fn read(source: impl Read + Seek, namespace: &str) -> Result<Export, String> {
+    read_within(source, namespace, &mut |_| true)
+}
+
+/// Like [`read`], but asks `reserve` for the memory of each file before it unpacks that, and fails at the first refusal.
+pub fn read_within(
+    source: impl Read + Seek,
+    namespace: &str,
+    reserve: &mut dyn FnMut(usize) -> bool,
+) -> Result<Export, String> {
     let zip = ZipArchive::new(source);
     let zip = zip.map_err(|error| format!("it is not a complete zip file ({error})"))?;
     if zip.has_duplicate_names() {
@@ -43,6 +59,7 @@ pub(super) fn read(source: impl Read + Seek, namespace: &str) -> Result<Export, 
     let mut reader = ExportReader {
         zip,
         namespace,
+        reserve,
         decompressed_bytes: 0,
         metadata: Metadata::default(),
         export: Export::default(),
@@ -66,6 +83,7 @@ pub(super) fn read(source: impl Read + Seek, namespace: &str) -> Result<Export, 
 struct ExportReader<'a, R> {
     zip: ZipArchive<R>,
     namespace: &'a str,
+    reserve: &'a mut dyn FnMut(usize) -> bool,
     decompressed_bytes: usize,
     metadata: Metadata,
     export: Export,
@@ -74,6 +92,20 @@ struct ExportReader<'a, R> {
 impl<R: Read + Seek> ExportReader<'_, R> {
     fn warn(&mut self, name: &str, what: &str) {
         self.export.warnings.push(format!("{name}: {what}"));
+    }
+
+    /// Reserves `factor` times the size of a file, unless it will be refused as longer than `limit`.
+    fn reserve_for(
+        &mut self,
+        file: &ArchivedFile,
+        limit: usize,
+        factor: usize,
+    ) -> Result<(), String> {
+        let bytes = self.zip.by_index_raw(file.index).map_or(0, |it| it.size());
+        if bytes <= limit as u64 && !(self.reserve)(factor * bytes as usize) {
+            return Err("there is not enough memory to unpack it".to_owned());
+        }
+        Ok(())
     }
 
     fn read_metadata(&mut self, file: &ArchivedFile) -> Result<(), String> {
@@ -86,6 +118,7 @@ impl<R: Read + Seek> ExportReader<'_, R> {
                 return Ok(());
             }
         };
+        self.reserve_for(file, METADATA_BYTES_MAX, METADATA_EXPANSION)?;
         let bytes = self.decompress(file, METADATA_BYTES_MAX);
         let text = bytes.and_then(|it| saved_text::decode(it).map_err(|why| format!("it {why}")));
         let added = text.and_then(|text| add(&mut self.metadata, &text));
@@ -98,8 +131,9 @@ impl<R: Read + Seek> ExportReader<'_, R> {
             if !paths.insert(&file.path) {
                 return Err(format!("it has several files named {}", file.name()));
             }
+            self.reserve_for(file, limits::CONFIG_CONTENT_BYTES_MAX, 1)?;
             match self.read_entry(file) {
-                Ok(record) => self.export.records.push(record),
+                Ok(entry) => self.export.entries.push(entry),
                 Err(why) => self.export.invalid.push(format!("{}: {why}", file.name())),
             }
             if self.decompressed_bytes > DECOMPRESSED_BYTES_MAX {
@@ -114,7 +148,7 @@ impl<R: Read + Seek> ExportReader<'_, R> {
         Ok(())
     }
 
-    fn read_entry(&mut self, file: &ArchivedFile) -> Result<ConfigRecord, String> {
+    fn read_entry(&mut self, file: &ArchivedFile) -> Result<ConfigEntry, String> {
         let [group, data_id] = file.path.as_slice() else {
             return Err("the path is not GROUP/DATA_ID".to_owned());
         };
@@ -122,26 +156,28 @@ impl<R: Read + Seek> ExportReader<'_, R> {
         if file.name().contains(char::REPLACEMENT_CHARACTER) {
             return Err("the name is not UTF-8".to_owned());
         }
-        let key = record::key(self.namespace, group, data_id)?;
-        record::check_unencrypted(data_id)?;
+        let key = ConfigKey::new(self.namespace, group, data_id).map_err(|it| it.to_string())?;
         let bytes = self.decompress(file, limits::CONFIG_CONTENT_BYTES_MAX)?;
         let content = saved_text::exact_utf8(bytes).map_err(|why| format!("the content {why}"))?;
-        let normalized = |kind: String| record::known_kind(&kind).map_or(kind, str::to_owned);
-        let record = ConfigRecord {
-            kind: attributes.kind.map(normalized),
-            app: attributes.app,
-            description: attributes.description,
-            ..ConfigRecord::new(&key, content.into())
+        if content.trim_ascii().is_empty() {
+            return Err("the content is empty, which Nacos clients take for no entry".to_owned());
+        }
+        let kind = attributes.kind.as_deref();
+        let kind = kind.map_or(inferred_kind(data_id), |it| known_kind(it).unwrap_or(it));
+        let described = ConfigAttributes {
+            kind: kind.into(),
+            app: attributes.app.unwrap_or_default().into(),
+            description: attributes.description.unwrap_or_default().into(),
         };
-        record.to_entry(0)?;
+        let entry = ConfigEntry::new(key, content.into(), described, 0)
+            .and_then(|it| it.with_tags(&attributes.tags.unwrap_or_default()))
+            .and_then(|it| it.with_data_key(&attributes.data_key.unwrap_or_default()))
+            .map_err(|refusal| refusal.to_string())?;
         for field in attributes.dropped {
-            let what = match field.as_str() {
-                "configTags" => "its tags are dropped, because tags are not supported".to_owned(),
-                _ => format!("its field {field} is dropped, because it is unknown or not text"),
-            };
+            let what = format!("its field {field} is dropped, because it is unknown or not text");
             self.warn(&file.name(), &what);
         }
-        Ok(record)
+        Ok(entry)
     }
 
     /// The bytes of a file. The size that the archive states is not trusted.
@@ -158,12 +194,12 @@ impl<R: Read + Seek> ExportReader<'_, R> {
                 "too large with {stated_bytes} bytes: limit is {limit}"
             ));
         }
-        let mut bytes = Vec::new();
-        let read = source.take(limit as u64 + 1).read_to_end(&mut bytes);
+        let mut bytes = Vec::with_capacity(stated_bytes as usize);
+        let read = source.take(stated_bytes + 1).read_to_end(&mut bytes);
         self.decompressed_bytes += bytes.len();
         read.map_err(|error| unreadable(&error))?;
-        if bytes.len() > limit {
-            return Err(format!("too large: limit is {limit} bytes"));
+        if bytes.len() as u64 > stated_bytes {
+            return Err("the file is longer than the archive states".to_owned());
         }
         Ok(bytes)
     }
@@ -190,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_false_size_does_not_lift_the_limit() {
-        let large = vec![b'a'; 2 * limits::CONFIG_CONTENT_BYTES_MAX];
+        let large = vec![b'a'; 2 << 20];
         let mut zip = zipped(&[("G/a", &large)]);
         let stated = (large.len() as u32).to_le_bytes();
         while let Some(at) = zip.windows(4).rposition(|it| it == stated) {
@@ -199,7 +235,7 @@ mod tests {
 
         let export = read(Cursor::new(zip), "public").expect("an archive");
 
-        assert_eq!((export.records.len(), export.invalid.len()), (0, 1));
+        assert_eq!((export.entries.len(), export.invalid.len()), (0, 1));
     }
 
     #[test]
@@ -211,10 +247,33 @@ mod tests {
             let mut flipped = zip.clone();
             flipped[at] ^= 0x55;
             for bytes in [&flipped[..], &zip[..at]] {
-                let records = read(Cursor::new(bytes), "").unwrap_or_default().records;
-                assert!(records.iter().all(|it| &*it.content == "port: 8080\n"));
+                let entries = read(Cursor::new(bytes), "").unwrap_or_default().entries;
+                assert!(entries.iter().all(|it| &**it.content() == "port: 8080\n"));
             }
         }
+    }
+
+    #[test]
+    fn an_entry_survives_an_export_if_there_is_memory_for_it() {
+        let key = ConfigKey::new("dev", "null", "cipher-商店.yml").expect("a valid key");
+        let attributes = ConfigAttributes {
+            kind: "json".into(),
+            app: "007".into(),
+            description: " \"a\": \\ #\r\n\0\u{85}\u{2028}\u{feff}😀".into(),
+        };
+        let entry = ConfigEntry::new(key, "a\r\n".into(), attributes, 0);
+        let entry = entry.and_then(|it| it.with_tags("a,b")?.with_data_key("k=="));
+        let entry = entry.expect("a small entry");
+
+        let [older, newer] = [ExportFormat::V1, ExportFormat::V2].map(|format| {
+            let mut zip = Vec::new();
+            write(&mut zip, [&entry], format).expect("memory");
+            assert!(read_within(Cursor::new(&zip), "dev", &mut |_| false).is_err());
+            read(Cursor::new(zip), "dev").expect("an archive").entries
+        });
+
+        assert_eq!((older[0].app(), older[0].md5()), ("007", entry.md5()));
+        assert_eq!(newer, [entry]);
     }
 
     #[test]

@@ -4,6 +4,8 @@
 pub(super) const YAML_METADATA: &str = ".metadata.yml";
 /// The metadata of an older export, which names only applications and is not YAML.
 pub(super) const APP_METADATA: &str = ".meta.yml";
+/// A path is split into at most this many parts, because each takes memory.
+const DEPTH_MAX: usize = 16;
 /// The files that file managers add to a folder.
 const SYSTEM_FILES: [&str; 3] = [".DS_Store", "Thumbs.db", "desktop.ini"];
 
@@ -29,7 +31,7 @@ pub(super) struct Layout {
 impl ArchivedFile {
     /// Returns `None` for a directory, and for a file that an operating system added.
     fn new(index: usize, name: &str) -> Option<Self> {
-        let parts = name.split(['/', '\\']);
+        let parts = name.splitn(DEPTH_MAX, ['/', '\\']);
         let parts = parts.filter(|part| !matches!(*part, "" | "."));
         let path: Vec<_> = parts.map(str::to_owned).collect();
         let file = path.last().filter(|_| !name.ends_with(['/', '\\']))?;

@@ -1,0 +1,31 @@
+//! The types of configuration entries, as people and file names spell them.
+
+/// Nacos's types, each with its other file extension.
+pub const KINDS: [(&str, &str); 7] = [
+    ("text", "txt"),
+    ("properties", "properties"),
+    ("yaml", "yml"),
+    ("json", "json"),
+    ("xml", "xml"),
+    ("html", "htm"),
+    ("toml", "toml"),
+];
+
+/// The type with this name or file extension.
+pub fn known_kind(text: &str) -> Result<&'static str, String> {
+    let is = |name: &str| name.eq_ignore_ascii_case(text);
+    let found = KINDS.iter().find(|(kind, other)| is(kind) || is(other));
+    let error = || {
+        format!(
+            "the type must be one of {}",
+            KINDS.map(|it| it.0).join(", ")
+        )
+    };
+    found.map(|(kind, _)| *kind).ok_or_else(error)
+}
+
+/// The type that the extension of a dataId implies.
+pub fn inferred_kind(data_id: &str) -> &'static str {
+    let (_, extension) = data_id.rsplit_once('.').unwrap_or_default();
+    known_kind(extension).unwrap_or(KINDS[0].0)
+}
