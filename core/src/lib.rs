@@ -15,6 +15,9 @@
 //! change in any release. A module that has moved stays reachable at its old path.
 #![forbid(unsafe_code)]
 
+// The decisions of `rollcall import-nacos`.
+pub mod migration;
+
 // The clients that do not speak Bolt.
 pub mod gateway_table;
 

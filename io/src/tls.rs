@@ -188,7 +188,7 @@ impl LoadedTls {
 /// The key exchanges that clients offer first. P-384 is omitted: all clients support it but none
 /// sends a key share for it. It would be preferred regardless of the order here, at the cost of an
 /// extra round trip and ten times the work.
-fn provider() -> Arc<CryptoProvider> {
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         kx_groups: vec![
             kx_group::X25519MLKEM768,

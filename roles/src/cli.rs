@@ -12,6 +12,7 @@ pub mod connect;
 pub mod demo;
 pub mod error;
 mod history;
+pub mod import_nacos;
 pub mod inspect;
 mod instance;
 pub mod journal;

@@ -16,7 +16,9 @@ use rollcall::cli::connect::{self, Listener, load};
 use rollcall::cli::error::Error;
 use rollcall::cli::output::{Output, report};
 use rollcall::cli::shell::{self, Nodes};
-use rollcall::cli::{backup, check_config, completion, demo, journal, sofaregistry, status, top};
+use rollcall::cli::{
+    backup, check_config, completion, demo, import_nacos, journal, sofaregistry, status, top,
+};
 use rollcall::node;
 use rollcall_base::runtime::exit::Exit;
 use rollcall_base::runtime::{host, log};
@@ -120,6 +122,7 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
         Command::ExportSofaregistry { servers, ids, .. } => {
             print(sofaregistry::export(&servers, &ids)?)
         }
+        Command::ImportNacos(args) => import_nacos::run(flags, &args),
         Command::Tls { subcommand } => print(run_tls_command(subcommand)?),
         Command::Access { subcommand } => print(change_access(flags, subcommand)?),
         Command::Client(subcommand) => run_client_command(flags, subcommand),

@@ -103,6 +103,7 @@ fn every_command() -> impl Iterator<Item = &'static str> {
         .chain(SESSION_COMMANDS)
         .chain(CLIENT_COMMANDS)
         .chain(INSTANCE_COMMANDS)
+        .chain(["import-nacos SELF"])
 }
 
 /// A server that sends scripted responses in order, and repeats the last.

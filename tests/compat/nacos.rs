@@ -4,6 +4,7 @@ mod applications;
 mod config_clients;
 mod connections;
 mod lookups;
+mod migration;
 mod operators;
 mod updates;
 

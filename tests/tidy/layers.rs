@@ -9,6 +9,7 @@ const ORDER: [(&str, &[&str]); 4] = [
     (
         "core/src",
         &[
+            "migration",
             "gateway_table",
             "engine",
             "client",

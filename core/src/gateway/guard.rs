@@ -17,12 +17,13 @@ use super::refusal::{Refusal, RefusalKind};
 use super::throttle::{Attempt, GuessTarget};
 
 /// The groups under which nodes store their own records among the configuration values.
-const INTERNAL_GROUPS: [&str; 9] = [
+const INTERNAL_GROUPS: [&str; 10] = [
     "ACCESS_KEY",
     "CLUSTER_SETTING",
     "DATA_CENTER",
     "DRAINED_NODE",
     "INSTANCE_OVERRIDE",
+    "NACOS_IMPORT",
     "NACOS_NAMESPACE",
     "NACOS_PERSISTENT",
     "NACOS_SERVICE",

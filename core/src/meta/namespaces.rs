@@ -9,7 +9,8 @@ use super::{MetaCommand, MetaState};
 /// The group under which namespaces are stored in the admin settings.
 const STORE_GROUP: &str = "NACOS_NAMESPACE";
 
-fn id(namespace: &str) -> DataInfoId {
+/// The id under which a namespace is stored.
+pub fn id(namespace: &str) -> DataInfoId {
     DataInfoId::new(namespace, "", STORE_GROUP)
 }
 

@@ -17,6 +17,7 @@ mod metadata_map;
 mod multipart;
 pub mod payload;
 pub mod persistent;
+pub mod placeholder;
 mod raw_instance;
 pub mod ref_time;
 pub mod request;

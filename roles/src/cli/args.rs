@@ -6,6 +6,7 @@ mod configs;
 mod flags;
 pub mod help;
 mod history;
+mod import_nacos;
 mod instance;
 pub mod manual;
 mod topics;
@@ -27,6 +28,7 @@ use crate::cli::error::Error;
 pub use configs::{ConfigsCommand, EntryArgs, ImportArgs, ListArgs, OnConflict, SetArgs};
 pub use flags::Flags;
 pub use history::HistoryArgs;
+pub use import_nacos::ImportNacosArgs;
 pub use instance::{InstanceArgs, InstanceCommand, OverrideArgs};
 
 /// The parsed command line.
@@ -241,6 +243,8 @@ pub enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// Copy the data of a running Nacos, and keep its instances listed while clients move
+    ImportNacos(ImportNacosArgs),
     /// Manage access keys and their permissions
     Access {
         /// The subcommand

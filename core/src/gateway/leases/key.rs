@@ -8,6 +8,7 @@ use crate::gateway::Caller;
 use crate::gateway::homes::LeaseSubject;
 use crate::model::names::{DataInfoId, OwnerTag, RegisterId};
 use crate::protocol::json;
+use crate::protocol::nacos::placeholder;
 
 use super::request::{LeaseAction, LeaseRequest};
 
@@ -59,7 +60,9 @@ impl LeaseKey {
             LeaseSubject::Instance { ip, port } => {
                 RegisterId::new(&format!("{ip}#{port}#{}", self.cluster))
             }
-            LeaseSubject::Provider { name, .. } => json::register_id(name),
+            LeaseSubject::Provider { name, .. } => {
+                placeholder::register_id(name).unwrap_or_else(|| json::register_id(name))
+            }
         }
     }
 

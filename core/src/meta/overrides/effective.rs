@@ -78,7 +78,10 @@ pub fn listed_instances(mut instances: Vec<EffectiveInstance>) -> Vec<EffectiveI
         } = &it.instance;
         by_place.insert(ListPlace::new(ip, *port, cluster, &it.register_id), it);
     }
-    by_place.into_values().collect()
+    let (places, instances): (Vec<_>, Vec<_>) = by_place.into_iter().unzip();
+    let mut listed = Vec::from_iter(places.iter().zip(instances));
+    ListPlace::drop_replaced(&mut listed, |it| it.0);
+    listed.into_iter().map(|(_, it)| it).collect()
 }
 
 impl EffectiveInstance {

@@ -15,7 +15,7 @@ use crate::model::names::{DataInfoId, Name, OwnerTag, RegisterId};
 
 use super::instance::without_brackets;
 use super::timers::HeartbeatTimer;
-use super::{Instance, repeat_of};
+use super::{Instance, placeholder, repeat_of};
 
 pub(crate) use hosts::{HostEntry, HostList};
 #[cfg(test)]
@@ -110,6 +110,7 @@ pub(crate) struct ListPlace {
     cluster: String,
     owner: Option<OwnerTag>,
     repeat: usize,
+    is_placeholder: bool,
 }
 
 impl ListPlace {
@@ -121,6 +122,20 @@ impl ListPlace {
             cluster: cluster.to_owned(),
             owner: register_id.owner_tag(),
             repeat: repeat_of(register_id),
+            is_placeholder: placeholder::name_in(register_id).is_some(),
+        }
+    }
+
+    /// Removes the placeholders whose address has another registration, under any key.
+    pub(crate) fn drop_replaced<'a, T>(listed: &mut Vec<T>, place: impl Fn(&T) -> &'a Self) {
+        if listed.iter().any(|it| place(it).is_placeholder) {
+            let address = |it: &T| (&place(it).host, place(it).port);
+            let own: BTreeSet<_> = listed
+                .iter()
+                .filter(|it| !place(it).is_placeholder)
+                .map(address)
+                .collect();
+            listed.retain(|it| !place(it).is_placeholder || !own.contains(&address(it)));
         }
     }
 }

@@ -83,7 +83,7 @@ impl SettingsEdit {
 
 impl InstanceCheck {
     /// Parses a `healthChecker` parameter, such as `{"type":"HTTP","path":"/health"}`.
-    fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Checker {
             r#type: String,

@@ -36,6 +36,8 @@ const CHUNK_PAUSE: Duration = Duration::from_millis(1);
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 struct Backup {
     values: Vec<BackupValue>,
+    /// The data id, instance id and group of each value to remove. Only `import-nacos` sends any.
+    removed_values: Vec<[String; 3]>,
     clients_off: Vec<DisabledClient>,
     configs: Vec<ConfigRecord>,
     /// The sections that the backup's author could not read.
@@ -286,6 +288,18 @@ fn commands(node: &dyn AdminNode, backup: Backup) -> Result<Vec<MetaCommand>, Ap
             .max(min_version)
             .max(value.version);
         commands.push(meta::put_command(id, version, value.data.into())?);
+    }
+    for [data_id, instance_id, group] in &backup.removed_values {
+        let data_info_id = DataInfoId::new(data_id, instance_id, group);
+        if let Some(stored) = state
+            .provided(&data_info_id)
+            .filter(|_| !is_record(&data_info_id))
+        {
+            commands.push(MetaCommand::Remove {
+                version: stored.version,
+                data_info_id,
+            });
+        }
     }
     let is_applied = |off: &OffApp| state.is_off(off);
     let off = backup.clients_off.into_iter().map(|off| OffApp {

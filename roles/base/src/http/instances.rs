@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use rollcall_core::meta::overrides::{EffectiveInstance, OverrideChange};
+use rollcall_core::protocol::nacos::placeholder;
 use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +23,9 @@ pub struct InstanceJson<'a> {
     zone: &'a str,
     overridden: bool,
     pinned: bool,
+    /// The provider name of a placeholder, which only repeats its address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    placeholder: Option<&'a str>,
 }
 
 impl<'a> From<&'a EffectiveInstance> for InstanceJson<'a> {
@@ -39,6 +43,7 @@ impl<'a> From<&'a EffectiveInstance> for InstanceJson<'a> {
             zone: &effective.zone,
             overridden: effective.is_overridden,
             pinned: effective.is_pinned,
+            placeholder: placeholder::name_in(&effective.register_id),
         }
     }
 }

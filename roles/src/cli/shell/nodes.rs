@@ -7,7 +7,7 @@ use crate::cli::output::report;
 use crate::cli::status::StatusError;
 
 /// One or more nodes, starting with the current one.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Nodes(Vec<CommandClient>);
 
 impl Nodes {
@@ -20,16 +20,16 @@ impl Nodes {
         self.0.len()
     }
 
-    pub(super) fn current(&self) -> &str {
+    pub(in crate::cli) fn current(&self) -> &str {
         &self.0[0].address
     }
 
-    pub(super) fn set_timeout(&mut self, timeout: Duration) {
+    pub(in crate::cli) fn set_timeout(&mut self, timeout: Duration) {
         self.0.iter_mut().for_each(|it| it.timeout = Some(timeout));
     }
 
     /// The result from the first node that is available. If none is, the error names them all.
-    pub(super) fn request<T>(
+    pub(in crate::cli) fn request<T>(
         &mut self,
         send: impl Fn(&CommandClient) -> Result<T, StatusError>,
     ) -> Result<T, StatusError> {

@@ -83,6 +83,7 @@ impl<'a> HostList<'a> {
         let selected =
             all.filter(|it| clusters.is_empty() || clusters.contains(&*it.place.cluster));
         let mut sorted = Vec::from_iter(selected.map(|it| (it.sort_prefix, it)));
+        ListPlace::drop_replaced(&mut sorted, |&(_, it)| &it.place);
         sorted.sort_by(|(a, one), (b, other)| {
             (a, &one.place, &one.recency).cmp(&(b, &other.place, &other.recency))
         });

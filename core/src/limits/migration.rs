@@ -1,0 +1,30 @@
+//! Limits for `rollcall import-nacos`.
+
+use std::time::Duration;
+
+/// The pause between two reads of Nacos, and between two reviews of the placeholders.
+pub const IMPORT_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often users and service settings are read, and an item that was not copied is tried again.
+pub const IMPORT_REVIEW_INTERVAL: Duration = Duration::from_secs(15);
+/// Maximum number of concurrent requests for one kind of data.
+pub const IMPORT_REQUESTS_MAX: usize = 8;
+/// Timeout for a connection or a short request. A renewal can then try another node in time.
+pub const IMPORT_SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for any other request.
+pub const IMPORT_LONG_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum size of a response of Nacos. The largest has all instances of a namespace.
+pub const IMPORT_RESPONSE_BYTES_MAX: u64 = 512 << 20;
+/// Maximum number of rows in a list of Nacos.
+pub const IMPORT_ROWS_MAX: usize = 1_000_000;
+/// Number of config entries, or of stored values, that are read or written together.
+pub const IMPORT_BATCH_ITEMS: usize = 50;
+/// Number of stored values that hold the ledger. With full stores, each stays far below a request's size.
+pub const IMPORT_LEDGER_SHARDS: u64 = 64;
+/// The shortest grace period of a placeholder, which covers a few reads of Nacos.
+pub const PLACEHOLDER_GRACE_MIN: Duration = Duration::from_secs(5);
+/// The longest one. The lease is a little longer, and must not exceed an hour.
+pub const PLACEHOLDER_GRACE_MAX: Duration = Duration::from_secs(3_000);
+/// Maximum time between two renewals of a placeholder. A restarted node waits twice as long for them.
+pub const PLACEHOLDER_RENEWAL_MAX: Duration = Duration::from_secs(20);
+/// Maximum number of placeholder requests between two reviews of the lists.
+pub const PLACEHOLDER_REQUESTS_PER_ROUND: usize = 5_000;

@@ -1,0 +1,229 @@
+//! Copies one config entry, unless it was changed in Rollcall. Every write is conditional.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Mutex;
+
+use rollcall_admin::configs::record::known_kind;
+use rollcall_core::meta::config::DEFAULT_NAMESPACE;
+use rollcall_core::migration::ledger::{CopyMark, CopyStep, fingerprint};
+use rollcall_core::migration::{self, mapping};
+use serde_json::{Value, json};
+
+use crate::cli::import_nacos::job::{ImportJob, locked, text};
+use crate::cli::import_nacos::tally::{CopyOutcome, ItemKind::Config};
+use crate::cli::import_nacos::target::query;
+use crate::cli::import_nacos::{Fallible, StatusError};
+
+/// The fields of an entry in the admin API that are copied and compared.
+const FIELDS: [&str; 6] = [
+    "content",
+    "type",
+    "app",
+    "description",
+    "tags",
+    "encryptedDataKey",
+];
+
+/// The name of an entry, which Rollcall may yet refuse.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct EntryName {
+    pub(super) namespace: String,
+    group: String,
+    data_id: String,
+}
+
+impl fmt::Display for EntryName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}/{}", self.namespace, self.group, self.data_id)
+    }
+}
+
+impl EntryName {
+    pub(super) fn new(namespace: &str, row: &Value) -> Self {
+        Self {
+            namespace: namespace.to_owned(),
+            group: text(&row["group"]).to_owned(),
+            data_id: text(&row["dataId"]).to_owned(),
+        }
+    }
+
+    /// The entry in Nacos, as a record of the admin API. Without a tenant, it looks wherever the entry could be.
+    pub(super) fn read(
+        &self,
+        job: &ImportJob<'_>,
+        tenant: Option<&str>,
+    ) -> Fallible<Option<Value>> {
+        let tenant = match tenant {
+            None if self.namespace == DEFAULT_NAMESPACE => match self.read(job, Some(""))? {
+                None => DEFAULT_NAMESPACE,
+                found => return Ok(found),
+            },
+            tenant => tenant.unwrap_or(&self.namespace),
+        };
+        let get = |mode| {
+            job.source.get(
+                "cs/configs",
+                &[
+                    mode,
+                    ("dataId", &self.data_id),
+                    ("group", &self.group),
+                    ("tenant", tenant),
+                ],
+            )
+        };
+        let entry = get(("show", "all"))?;
+        if entry.is_null() {
+            return Ok(None);
+        }
+        let (content, data_key) = (text(&entry["content"]), text(&entry["encryptedDataKey"]));
+        if !data_key.is_empty() && migration::is_decrypted(content, text(&entry["md5"])) {
+            let why = "an encryption plugin of Nacos returns it only decrypted; publish it in Rollcall with a client that has the plugin";
+            return Err(StatusError::Refused(why.to_owned()));
+        }
+        let has_beta = get(("beta", "true")).is_ok_and(|it| it["data"]["betaIps"].is_string());
+        job.tally.set_problem(
+            Config,
+            &format!("{self}, beta release"),
+            has_beta.then_some("beta releases are not supported"),
+        );
+        Ok(Some(json!({
+            "namespace": self.namespace, "group": self.group, "dataId": self.data_id, "content": content,
+            "type": known_kind(text(&entry["type"])).unwrap_or("text"), "app": text(&entry["appName"]),
+            "description": text(&entry["desc"]), "tags": text(&entry["configTags"]), "encryptedDataKey": data_key,
+            "createdMs": entry["createTime"].as_u64(), "modifiedMs": entry["modifyTime"].as_u64(),
+        })))
+    }
+
+    fn path(&self, action: &str) -> String {
+        let names = query(&[
+            ("namespace", &self.namespace),
+            ("group", &self.group),
+            ("dataId", &self.data_id),
+        ]);
+        let author = if action.is_empty() {
+            ""
+        } else {
+            "&via=import-nacos"
+        };
+        format!("/api/config{action}?{names}{author}")
+    }
+}
+
+/// The version of an entry in Rollcall. It does not depend on the content, because the role `read` can see the ledger.
+pub(super) fn version(job: &ImportJob<'_>, entry: &Value) -> u64 {
+    job.version(&entry["modifiedMs"].to_string())
+}
+
+fn digest(entry: &Value) -> u64 {
+    fingerprint(&FIELDS.map(|it| text(&entry[it])))
+}
+
+#[derive(Default)]
+pub(super) struct EntryCopier {
+    /// The digests of writes whose response was lost. Such a write is not a change made in Rollcall.
+    unconfirmed: Mutex<BTreeMap<EntryName, u64>>,
+}
+
+impl EntryCopier {
+    /// `record` is `None` if Nacos has confirmed that it has no such entry.
+    pub(super) fn copy(
+        &self,
+        job: &ImportJob<'_>,
+        name: &EntryName,
+        record: Option<&Value>,
+    ) -> Fallible<CopyOutcome> {
+        let (label, current) = (name.to_string(), job.target.find(&name.path(""))?);
+        let nacos = record.map(|it| it["modifiedMs"].as_u64().unwrap_or_default());
+        let (rollcall, stored) = (
+            current.as_ref().map(|it| version(job, it)),
+            current.as_ref().map(digest),
+        );
+        let mark = |nacos: Option<u64>, rollcall: Option<u64>| {
+            job.set_mark(
+                Config,
+                &label,
+                nacos
+                    .zip(rollcall)
+                    .map(|(nacos, rollcall)| CopyMark { nacos, rollcall }),
+            );
+        };
+        let attempted = locked(&self.unconfirmed).remove(name);
+        if record.map(digest) == stored {
+            mark(nacos, rollcall);
+            return Ok(CopyOutcome::Unchanged);
+        }
+        if attempted.is_some() && attempted == stored {
+            mark(Some(0), rollcall);
+        }
+        match (
+            CopyStep::decide(job.mark(Config, &label), nacos, rollcall),
+            record,
+            &current,
+        ) {
+            (CopyStep::Follow, Some(record), _) => {
+                locked(&self.unconfirmed).insert(name.clone(), digest(record));
+                write(job, name, record, current.as_ref())?;
+                let written = job
+                    .target
+                    .find(&name.path(""))?
+                    .filter(|it| it["content"] == record["content"]);
+                // Other content is a later change, or comes from a node that lags.
+                if written.is_some() {
+                    locked(&self.unconfirmed).remove(name);
+                }
+                mark(nacos, Some(written.map_or(0, |it| version(job, &it))));
+                Ok(CopyOutcome::Copied)
+            }
+            (CopyStep::Follow, None, Some(current)) => {
+                job.change(
+                    &format!("{}&ifMd5={}", name.path("/delete"), text(&current["md5"])),
+                    &Value::Null,
+                )?;
+                mark(None, None);
+                Ok(CopyOutcome::Deleted)
+            }
+            (CopyStep::Conflict, Some(record), Some(current)) if name.group == mapping::GROUP => {
+                let Some(merged) =
+                    mapping::merge(text(&current["content"]), text(&record["content"]))
+                else {
+                    return Ok(CopyOutcome::conflict());
+                };
+                if current["content"] == merged {
+                    return Ok(CopyOutcome::Unchanged);
+                }
+                job.change(
+                    &name.path("/set"),
+                    &json!({"content": merged, "ifMd5": current["md5"]}),
+                )?;
+                Ok(CopyOutcome::Copied)
+            }
+            (CopyStep::Conflict, ..) => Ok(CopyOutcome::conflict()),
+            _ => Ok(CopyOutcome::Kept),
+        }
+    }
+}
+
+fn write(
+    job: &ImportJob<'_>,
+    name: &EntryName,
+    record: &Value,
+    current: Option<&Value>,
+) -> Fallible {
+    if let Some(current) = current.filter(|_| !job.args.dry_run) {
+        let mut body = Value::from_iter(FIELDS.map(|it| (it, record[it].clone())));
+        body["ifMd5"] = current["md5"].clone();
+        return job.change(&name.path("/set"), &body);
+    }
+    let path = format!(
+        "/api/configs/import?via=import-nacos&onConflict=skip&dryRun={}",
+        job.args.dry_run
+    );
+    let report = job.target.post(&path, &json!({"configs": [record]}))?;
+    if current.is_none() && report["actions"][0] == "skip" {
+        return Err(StatusError::Refused(
+            "it was created in Rollcall meanwhile".to_owned(),
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,149 @@
+//! What the tasks of an import share: both registries, the ledger and the results.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+
+use rollcall_base::runtime::exit::Exit;
+use rollcall_core::limits;
+use rollcall_core::migration::ledger::{CopyMark, ImportLedger, STORAGE_GROUP, fingerprint};
+use rollcall_core::model::names::DataInfoId;
+use serde_json::Value;
+
+use super::source::NacosSource;
+use super::tally::{ImportTally, ItemKind};
+use super::target::ImportTarget;
+use super::{Fallible, ImportNacosArgs, StatusError};
+
+pub(super) struct ImportJob<'a> {
+    pub(super) args: &'a ImportNacosArgs,
+    pub(super) source: NacosSource,
+    pub(super) target: ImportTarget,
+    pub(super) tally: ImportTally,
+    ledger: Mutex<ImportLedger>,
+    is_stopping: Arc<AtomicBool>,
+}
+
+impl<'a> ImportJob<'a> {
+    pub(super) fn new(
+        args: &'a ImportNacosArgs,
+        source: NacosSource,
+        target: ImportTarget,
+    ) -> Fallible<Self> {
+        let mut ledger = ImportLedger::default();
+        for (id, shard) in target
+            .values()?
+            .iter()
+            .filter(|(id, _)| id.group() == STORAGE_GROUP)
+        {
+            let damaged =
+                |error| StatusError::Refused(format!("the stored value {id} is damaged: {error}"));
+            ledger.load(shard).map_err(damaged)?;
+        }
+        Ok(Self {
+            args,
+            source,
+            target,
+            tally: ImportTally::new(args),
+            ledger: Mutex::new(ledger),
+            is_stopping: Arc::default(),
+        })
+    }
+
+    /// The first signal lets the tasks finish their writes and save the ledger. The second ends the command.
+    pub(super) fn stop_on_signal(&self) -> Fallible {
+        let is_stopping = Arc::clone(&self.is_stopping);
+        let caught = rollcall_io::signal::on_stop(move || {
+            if is_stopping.swap(true, Ordering::SeqCst) {
+                std::process::exit(Exit::Damaged as i32);
+            }
+        });
+        caught.map_err(|error| StatusError::Refused(format!("cannot handle signals: {error}")))
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn check_running(&self) -> Fallible {
+        match self.is_stopping() {
+            true => Err(StatusError::Unavailable(
+                "the command is stopping".to_owned(),
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// The version of an item in Rollcall. It covers the URL, so that no import changes what came from another Nacos.
+    pub(super) fn version(&self, state: &str) -> u64 {
+        fingerprint(&[self.source.url(), state])
+    }
+
+    pub(super) fn mark(&self, kind: ItemKind, name: &str) -> Option<CopyMark> {
+        locked(&self.ledger).get(item(kind, name))
+    }
+
+    pub(super) fn set_mark(&self, kind: ItemKind, name: &str, mark: Option<CopyMark>) {
+        if !self.args.dry_run {
+            locked(&self.ledger).set(item(kind, name), mark);
+        }
+    }
+
+    pub(super) fn save_ledger(&self) -> Fallible {
+        locked(&self.ledger).save(|number, text| {
+            let id = DataInfoId::new(&format!("ledger-{number}"), "", STORAGE_GROUP);
+            self.target.store(&[(&id, Some(text))])
+        })
+    }
+
+    /// Sends a change to Rollcall, unless this is a dry run.
+    pub(super) fn change(&self, path: &str, body: &Value) -> Fallible {
+        if !self.args.dry_run {
+            self.target.post(path, body)?;
+        }
+        Ok(())
+    }
+}
+
+fn item(kind: ItemKind, name: &str) -> u64 {
+    fingerprint(&[&(kind as u8).to_string(), name])
+}
+
+/// Locks a mutex. A panic ends the process, so none stays poisoned.
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Works on several items at a time, and returns each with its result. No further item starts once a server is unavailable.
+pub(super) fn in_parallel<T: Sync, R: Send>(
+    items: &[T],
+    work: impl Fn(&T) -> Fallible<R> + Sync,
+) -> Vec<(&T, Fallible<R>)> {
+    let (next, results) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    thread::scope(|scope| {
+        for _ in 0..items.len().min(limits::IMPORT_REQUESTS_MAX) {
+            scope.spawn(|| {
+                while let Some(item) = items.get(next.fetch_add(1, Ordering::SeqCst)) {
+                    let result = work(item);
+                    if result.as_ref().is_err_and(StatusError::is_transient) {
+                        next.store(items.len(), Ordering::SeqCst);
+                    }
+                    locked(&results).push((item, result));
+                }
+            });
+        }
+    });
+    results.into_inner().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A JSON string. Nacos writes an empty one as null, or omits it.
+pub(super) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// A JSON array. Anything else is an error, because an empty list would delete the copies.
+pub(super) fn rows(value: &Value) -> Fallible<&Vec<Value>> {
+    value
+        .as_array()
+        .ok_or_else(|| StatusError::Refused("unexpected response: a list is missing".to_owned()))
+}

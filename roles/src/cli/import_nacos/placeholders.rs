@@ -1,0 +1,236 @@
+//! Keeps the placeholders in Rollcall: reads its lists, asks the mirror, and sends the leases.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use rollcall_base::config::MaskedString;
+use rollcall_core::limits;
+use rollcall_core::migration::mirror::{ListedInstance, Mirror, PlaceholderLease};
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::nacos::Instance;
+use rollcall_io::clock::Clock;
+use serde_json::Value;
+
+use super::Fallible;
+use super::catalog::{NacosCatalog, label};
+use super::job::{ImportJob, in_parallel, rows, text};
+use super::tally::ItemKind;
+use super::target::{id_in, query, service_query};
+use crate::cli::admin_commands::escaped;
+use crate::cli::output::{report, warn};
+
+/// The key that owns the placeholders. The admin token may not publish.
+const KEY: &str = "nacos-import";
+
+pub(super) struct PlaceholderKeeper {
+    mirror: Mirror,
+    /// `NAME:SECRET` of that key, if the registry has keys.
+    credential: Option<MaskedString>,
+    /// The version of each list that the mirror has seen.
+    versions: BTreeMap<DataInfoId, String>,
+    /// The time of each removal in the history that the mirror has seen.
+    removals: BTreeMap<(DataInfoId, String), Value>,
+    catalog_at: Option<Instant>,
+    reported: Option<[usize; 2]>,
+}
+
+impl PlaceholderKeeper {
+    /// Takes over the placeholders that Rollcall has.
+    pub(super) fn start(job: &ImportJob<'_>) -> Fallible<Self> {
+        let mut keeper = Self {
+            mirror: Mirror::new(job.args.grace),
+            credential: None,
+            versions: BTreeMap::new(),
+            removals: BTreeMap::new(),
+            catalog_at: None,
+            reported: None,
+        };
+        keeper.read_lists(job, true)?;
+        Ok(keeper)
+    }
+
+    pub(super) fn has_placeholders(&self) -> bool {
+        self.mirror.placeholder_count() > 0
+    }
+
+    /// Returns whether all instances of Nacos were sent.
+    pub(super) fn round(
+        &mut self,
+        job: &ImportJob<'_>,
+        catalog: Option<&NacosCatalog>,
+    ) -> Fallible<bool> {
+        // Renewals go on while the lists cannot be read.
+        let read = self.read_lists(job, false);
+        if let Some(catalog) =
+            catalog.filter(|it| self.catalog_at.replace(it.read_at) != Some(it.read_at))
+        {
+            let lists = catalog
+                .services
+                .iter()
+                .map(|(id, it)| (id, &it.instances[..]));
+            self.mirror.on_nacos(Clock::monotonic(), &lists.collect());
+        }
+        let due = self.mirror.due(Clock::monotonic());
+        let batch = &due[..due.len().min(limits::PLACEHOLDER_REQUESTS_PER_ROUND)];
+        self.send_all(job, batch).and(read)?;
+        let counts @ [waiting, moved] =
+            [self.mirror.placeholder_count(), self.mirror.moved_count()];
+        if (catalog.is_some() || waiting > 0 || self.reported.is_some())
+            && self.reported.replace(counts) != Some(counts)
+        {
+            report(&format!(
+                "{waiting} placeholders, {moved} instances registered in Rollcall"
+            ));
+        }
+        Ok(catalog.is_some() && batch.len() == due.len())
+    }
+
+    fn send_all(&mut self, job: &ImportJob<'_>, leases: &[PlaceholderLease]) -> Fallible {
+        if self.credential.is_none()
+            && !leases.is_empty()
+            && !rows(&job.target.get("/api/access")?)?.is_empty()
+        {
+            let key = job.target.post(
+                &format!("/api/access/add?name={KEY}&publish=*"),
+                &Value::Null,
+            )?;
+            self.credential = Some(MaskedString::new(format!(
+                "{KEY}:{}",
+                text(&key["secretKey"])
+            )));
+            report(&format!(
+                "the placeholders belong to the access key {KEY}; remove it after the migration"
+            ));
+        }
+        let (now, mut result) = (Clock::monotonic(), Ok(()));
+        for (lease, sent) in in_parallel(leases, |it| self.send(job, it)) {
+            match sent {
+                Ok(Err(error)) | Err(error) if error.is_transient() => result = Err(error),
+                sent => {
+                    self.mirror.on_sent(now, lease);
+                    let name = format!(
+                        "{} at {}:{}",
+                        label(&lease.service),
+                        lease.instance.ip,
+                        lease.instance.port
+                    );
+                    job.tally.set_problem(
+                        ItemKind::Live,
+                        &name,
+                        sent.flatten().err().filter(|_| !lease.is_last()),
+                    );
+                }
+            }
+        }
+        result
+    }
+
+    /// The outer error means that no node responds. The inner one concerns this lease, and must not hold up the others.
+    fn send(&self, job: &ImportJob<'_>, lease: &PlaceholderLease) -> Fallible<Fallible> {
+        let (id, ttl) = (&lease.service, lease.ttl.as_secs().to_string());
+        let parameters = query(&[
+            ("instanceId", id.instance_id()),
+            ("group", id.group()),
+            ("ttl", &ttl),
+        ]);
+        let path = format!(
+            "/v1/services/{}/{}?{parameters}",
+            escaped(id.data_id()),
+            escaped(&lease.name)
+        );
+        let has_response = std::cell::Cell::new(false);
+        let sent = job.target.request(limits::IMPORT_SHORT_TIMEOUT, |node| {
+            let mut node = node.clone();
+            if let Some(credential) = &self.credential {
+                node.token = Some(credential.clone());
+            }
+            let response = node.send("PUT", &path, &lease.instance.to_string())?;
+            has_response.set(true);
+            response.accept(&node, &path).map(drop)
+        });
+        if has_response.get() {
+            Ok(sent)
+        } else {
+            sent.map(Ok)
+        }
+    }
+
+    /// Shows the mirror the lists that have changed.
+    fn read_lists(&mut self, job: &ImportJob<'_>, adopts: bool) -> Fallible {
+        let listing = job.target.get("/api/services?sort=name")?;
+        let services = rows(&listing["services"])?.iter();
+        let current: BTreeMap<_, _> = services
+            .map(|it| (id_in(it, "service"), text(&it["version"]).to_owned()))
+            .collect();
+        let changed = current
+            .keys()
+            .chain(self.versions.keys())
+            .filter(|id| current.get(id) != self.versions.get(id));
+        let changed = Vec::from_iter(BTreeSet::from_iter(changed.cloned()));
+        // A node writes its history with a delay, so a removal can appear after the change of its list.
+        if adopts || self.has_placeholders() {
+            self.read_removals(job, if adopts { "60s" } else { "10s" });
+        }
+        let mut result = Ok(());
+        for (id, listed) in in_parallel(&changed, |id| read_list(job, id)) {
+            let Ok(listed) = listed.map_err(|error| result = Err(error)) else {
+                continue;
+            };
+            if adopts {
+                self.mirror.adopt(Clock::monotonic(), id, &listed);
+            }
+            for (address, weight) in self.mirror.on_rollcall(Clock::monotonic(), id, &listed) {
+                warn(&format!(
+                    "{} at {address} had the weight {weight} in Nacos; set it with `rollcall instance weight`",
+                    label(id)
+                ));
+            }
+            match current.get(id) {
+                Some(version) => self.versions.insert(id.clone(), version.clone()),
+                None => self.versions.remove(id),
+            };
+        }
+        result
+    }
+
+    /// Finds the clients that came and went between two rounds or two runs. Without the history, their placeholders expire.
+    fn read_removals(&mut self, job: &ImportJob<'_>, since: &str) {
+        let Ok(history) = job.target.get(&format!("/api/history?since={since}")) else {
+            return;
+        };
+        let before = std::mem::take(&mut self.removals);
+        for entry in history["entries"].as_array().into_iter().flatten() {
+            let at = (id_in(entry, "service"), text(&entry["address"]).to_owned());
+            match (text(&entry["change"]), text(&entry["cause"])) {
+                // No placeholder ends in these ways.
+                ("removed", "deregistered" | "connection closed") => {
+                    self.removals.insert(at, entry["timeMs"].clone())
+                }
+                ("added", _) => self.removals.remove(&at),
+                _ => None,
+            };
+        }
+        for ((id, address), _) in self
+            .removals
+            .iter()
+            .filter(|(at, time)| before.get(at) != Some(time))
+        {
+            if let Ok(address) = address.parse() {
+                self.mirror.on_stopped(Clock::monotonic(), id, address);
+            }
+        }
+    }
+}
+
+fn read_list(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<ListedInstance>> {
+    let listed = job
+        .target
+        .get(&format!("/api/instances?{}", service_query(id)))?;
+    let instances = rows(&listed["instances"])?.iter().filter_map(|it| {
+        Some(ListedInstance {
+            placeholder: it["placeholder"].as_str().map(str::to_owned),
+            instance: Instance::parse(text(&it["value"]))?,
+        })
+    });
+    Ok(instances.collect())
+}
