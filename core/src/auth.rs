@@ -7,10 +7,14 @@
 //! ```
 //!
 //! Key secrets are therefore never stored or sent between nodes. The admin settings hold each key's
-//! permissions, and every node derives the secret.
+//! permissions, and every node derives the secret. A chosen password is stored as a hash.
 
 mod admin_role;
+mod nacos_tokens;
+mod password;
+mod password_queue;
 mod pattern;
+mod rotation;
 mod signer;
 
 use std::collections::BTreeMap;
@@ -26,11 +30,17 @@ use sha2::Sha256;
 use crate::cluster::link::Secret;
 use crate::limits;
 use crate::meta::MetaState;
+use crate::meta::cluster_settings::nacos_tokens_id;
 use crate::model::names::{DataInfoId, OwnerTag, RegistrationOwner};
+use crate::protocol::nacos::credentials::is_issued_token;
 use crate::protocol::sofa::Credentials;
 
 pub use admin_role::AdminRole;
+pub use nacos_tokens::{NacosTokens, SigningKeyError};
+pub use password::{PasswordCache, PasswordClaim, PasswordHash, PasswordMatch};
+pub use password_queue::{PasswordJob, PasswordQueue};
 pub use pattern::Pattern;
+pub use rotation::{ImportState, KeySecret, TooManySecrets};
 pub use signer::Signer;
 
 /// The key name for clients without credentials. It can have permissions like any other key.
@@ -41,6 +51,10 @@ const STORE_GROUP: &str = "ACCESS_KEY";
 /// secret.
 const SECRET_LABEL: &str = "rollcall access key";
 const TOKEN: &str = "token";
+/// Precedes a name that a token carries in Base64, because headers and URLs would alter it.
+const ENCODED_NAME: char = '~';
+/// The link protocol from which nodes know passwords, rotations and Nacos tokens.
+pub const PASSWORD_PROTOCOL: u8 = 8;
 
 /// An action on a service or a configuration entry that needs permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,8 +88,20 @@ pub struct AccessKey {
     power: Option<AdminRole>,
     #[serde(default)]
     operates: bool,
-    /// The creation time in Unix milliseconds. A recreated key therefore has a different secret.
+    /// The time of the creation or the last rotation in Unix milliseconds, which determines the secret.
     pub born_ms: u64,
+    /// The creation time of a key that was rotated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    created_ms: Option<u64>,
+    /// The hash of a chosen password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password_hash: Option<PasswordHash>,
+    /// The secrets that rotations have replaced, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    previous: Vec<KeySecret>,
+    /// Set for a user of Nacos.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub imported: Option<ImportState>,
 }
 
 impl AccessKey {
@@ -89,11 +115,10 @@ impl AccessKey {
         Self {
             publish,
             subscribe,
-            read_config: Vec::new(),
-            write_config: Vec::new(),
             power: Some(power),
             operates: power == AdminRole::Administer,
             born_ms,
+            ..Self::default()
         }
     }
 
@@ -139,6 +164,11 @@ impl AccessKey {
         id.group() == STORE_GROUP
     }
 
+    /// Returns the key in a stored value, if it is one.
+    pub fn from_stored(id: &DataInfoId, value: &str) -> Option<Self> {
+        Self::is_key_id(id).then(|| serde_json::from_str(value).ok())?
+    }
+
     /// Returns the key as a stored JSON value.
     pub fn value(&self) -> Arc<str> {
         serde_json::to_string(self)
@@ -171,13 +201,29 @@ impl AccessKey {
 
     /// Derives the key's secret.
     pub fn secret(&self, root: &Secret, name: &str) -> String {
-        let birth = self.born_ms.to_le_bytes().to_vec();
-        URL_SAFE_NO_PAD.encode(root.derive(SECRET_LABEL, &[name.as_bytes().to_vec(), birth]))
+        derive_secret(root, name, self.born_ms)
     }
 
     fn allows(&self, permission: Permission, service: &DataInfoId) -> bool {
         let mut patterns = self.patterns(permission).iter();
         patterns.any(|pattern| pattern.covers(service))
+    }
+}
+
+/// Derives the secret that a key got at this time.
+pub fn derive_secret(root: &Secret, name: &str, born_ms: u64) -> String {
+    let birth = born_ms.to_le_bytes().to_vec();
+    URL_SAFE_NO_PAD.encode(root.derive(SECRET_LABEL, &[name.as_bytes().to_vec(), birth]))
+}
+
+/// Returns a stored value as it may leave the nodes: without password hashes and signing keys.
+pub fn public_value(id: &DataInfoId, value: &Arc<str>) -> Option<Arc<str>> {
+    match AccessKey::from_stored(id, value) {
+        Some(mut key) if !key.is_plain() => {
+            key.hide_hashes();
+            Some(key.value())
+        }
+        _ => (*id != nacos_tokens_id()).then(|| Arc::clone(value)),
     }
 }
 
@@ -190,12 +236,14 @@ pub struct AccessKeys {
     by_name: BTreeMap<Box<str>, LoadedKey>,
     /// The owner of each key's registrations, and the key's name.
     by_tag: BTreeMap<OwnerTag, (RegistrationOwner, Box<str>)>,
+    has_passwords: bool,
+    nacos_tokens: Option<NacosTokens>,
 }
 
 struct LoadedKey {
     key: AccessKey,
-    /// The MAC keyed with the key's secret, for verifying signatures.
-    mac: Option<Hmac<Sha256>>,
+    /// Each secret with the MAC that verifies its signatures.
+    macs: Vec<(KeySecret, Hmac<Sha256>)>,
 }
 
 impl AccessKeys {
@@ -226,24 +274,31 @@ impl AccessKeys {
     pub fn reloaded(&self, settings: &MetaState) -> Option<Self> {
         let keys = AccessKey::all(settings);
         let known = self.by_name.iter().map(|(name, it)| (name, &it.key));
-        if known.eq(&keys) {
+        let nacos_tokens = NacosTokens::find(settings);
+        if known.eq(&keys) && nacos_tokens == self.nacos_tokens {
             return None;
         }
         let owners = keys.iter().map(|(name, key)| {
-            let owner = RegistrationOwner::new(name, Some(key.born_ms));
+            let owner = RegistrationOwner::new(name, Some(key.generation()));
             (owner.tag(), (owner, name.clone()))
         });
         let by_tag = owners.collect();
+        let has_passwords = keys.values().any(|key| !key.is_plain());
         let loaded = keys.into_iter().map(|(name, key)| {
-            let secret = self.root.as_ref().map(|root| key.secret(root, &name));
-            let mac = secret.map(|secret| keyed_mac(&secret));
-            (name, LoadedKey { key, mac })
+            let macs = key.secrets(0).filter_map(|secret| {
+                let mac = keyed_mac(&derive_secret(self.root.as_ref()?, &name, secret.born_ms));
+                Some((secret, mac))
+            });
+            let macs = macs.collect();
+            (name, LoadedKey { key, macs })
         });
         Some(Self {
             root: self.root.clone(),
             is_required: self.is_required,
             by_name: loaded.collect(),
             by_tag,
+            has_passwords,
+            nacos_tokens,
         })
     }
 
@@ -295,26 +350,79 @@ impl AccessKeys {
             credentials.timestamp.as_bytes(),
         ];
         let signature = STANDARD.decode(credentials.signature.as_bytes()).ok()?;
-        self.verify_signature(&credentials.access_key, &text, &signature)
+        let verified = self.verify_signature(&credentials.access_key, &text, &signature, now_ms);
+        verified.map(|(name, _)| name)
     }
 
-    /// Returns whether `password` is the secret of the named key.
-    pub fn has_secret(&self, name: &str, password: &str) -> bool {
+    /// Returns the time of the named key's derived secret that `given` is.
+    pub fn match_secret(&self, name: &str, given: &str, now_ms: u64) -> Option<u64> {
         // Compare MACs keyed with each secret, so that the comparison takes constant time.
-        let proof = keyed_mac(password).chain_update(name.as_bytes()).finalize();
-        let verified = self.verify_signature(name, &[name.as_bytes()], &proof.into_bytes());
-        verified.is_some()
+        let proof = keyed_mac(given).chain_update(name.as_bytes()).finalize();
+        let verified = self.verify_signature(name, &[name.as_bytes()], &proof.into_bytes(), now_ms);
+        verified.map(|(_, born_ms)| born_ms)
     }
 
-    /// Issues a temporary bearer token if `password` is the secret of the named key.
+    /// Returns whether `password` is the current secret of the named key.
+    pub fn has_secret(&self, name: &str, password: &str) -> bool {
+        self.find(name)
+            .is_some_and(|key| self.match_secret(name, password, 0) == Some(key.born_ms))
+    }
+
+    /// Returns whether any key may have a chosen password.
+    pub fn has_passwords(&self) -> bool {
+        self.has_passwords
+    }
+
+    /// [`AccessKey::password_claim`] for the named key.
+    pub fn password_claim(&self, name: &str, given: &str, now_ms: u64) -> Option<PasswordClaim> {
+        self.find(name)?
+            .password_claim(self.root.as_ref()?, name, given, now_ms)
+    }
+
+    /// Returns which tokens of Nacos are accepted.
+    pub fn nacos_tokens(&self) -> Option<&NacosTokens> {
+        self.nacos_tokens.as_ref()
+    }
+
+    /// Issues a temporary bearer token if `password` is a derived secret of the named key.
     pub fn log_in(&self, name: &str, password: &str, now_ms: u64) -> Option<String> {
-        let loaded = self.by_name.get(name);
-        let loaded = loaded.filter(|_| self.has_secret(name, password))?;
+        self.issue_token(name, self.match_secret(name, password, now_ms)?, now_ms)
+    }
+
+    /// Issues a token to the verified holder of the secret with this time. It does not outlive that secret.
+    pub fn issue_token(&self, name: &str, born_ms: u64, now_ms: u64) -> Option<String> {
+        let loaded = self.by_name.get(name)?;
+        let (_, mac) = loaded.macs.iter().find(|(it, _)| it.born_ms == born_ms)?;
         let ends_ms = now_ms.saturating_add(limits::TOKEN_TTL_MS).to_string();
-        let mac = loaded.mac.clone()?;
-        let mac = mac.chain_update(TOKEN).chain_update(&ends_ms);
+        let mac = mac.clone().chain_update(TOKEN).chain_update(&ends_ms);
         let proof = URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes());
-        Some(format!("{name}:{ends_ms}:{proof}"))
+        let is_safe = |it: u8| it.is_ascii_alphanumeric() || b"-_.".contains(&it);
+        Some(if loaded.key.is_plain() || name.bytes().all(is_safe) {
+            format!("{name}:{ends_ms}:{proof}")
+        } else {
+            format!(
+                "{ENCODED_NAME}{}:{ends_ms}:{proof}",
+                URL_SAFE_NO_PAD.encode(name)
+            )
+        })
+    }
+
+    /// Returns the name of the key that the first part of a token stands for.
+    pub fn name_in_token<'a>(&'a self, part: &'a str) -> &'a str {
+        let decoded = || {
+            let encoded = part
+                .strip_prefix(ENCODED_NAME)
+                .filter(|_| self.find(part).is_none())?;
+            let name = String::from_utf8(URL_SAFE_NO_PAD.decode(encoded).ok()?).ok()?;
+            Some(&**self.by_name.get_key_value(&*name)?.0)
+        };
+        decoded().unwrap_or(part)
+    }
+
+    /// Returns whether a login at Nacos or at a node may have returned this token.
+    pub fn is_plausible(token: &str, now_ms: u64) -> bool {
+        let latest_ms = now_ms.saturating_add(limits::TOKEN_TTL_MS + limits::SIGNATURE_SKEW_MS);
+        is_issued_token(token) && (!token.contains(':') || Self::has_expired(token, latest_ms))
     }
 
     /// Returns whether a bearer token states an expiry that has passed.
@@ -331,14 +439,28 @@ impl AccessKeys {
             return None;
         }
         let proof = URL_SAFE_NO_PAD.decode(proof).ok()?;
-        self.verify_signature(name, &[TOKEN.as_bytes(), ends_ms.as_bytes()], &proof)
+        let text = [TOKEN.as_bytes(), ends_ms.as_bytes()];
+        let verified = self.verify_signature(self.name_in_token(name), &text, &proof, now_ms);
+        verified.map(|(name, _)| name)
     }
 
-    fn verify_signature(&self, name: &str, text: &[&[u8]], signature: &[u8]) -> Option<&str> {
+    /// Returns the key's name, and the time of the secret that has signed.
+    fn verify_signature(
+        &self,
+        name: &str,
+        text: &[&[u8]],
+        signature: &[u8],
+        now_ms: u64,
+    ) -> Option<(&str, u64)> {
         let (name, loaded) = self.by_name.get_key_value(name)?;
-        let mut mac = loaded.mac.clone()?;
-        text.iter().for_each(|part| mac.update(part));
-        mac.verify_slice(signature).is_ok().then_some(name)
+        let mut valid = loaded.macs.iter().filter(|(it, _)| now_ms < it.until_ms);
+        valid.find_map(|(secret, mac)| {
+            let mut mac = mac.clone();
+            text.iter().for_each(|part| mac.update(part));
+            mac.verify_slice(signature)
+                .is_ok()
+                .then_some((&**name, secret.born_ms))
+        })
     }
 }
 
@@ -354,193 +476,4 @@ impl fmt::Debug for AccessKeys {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::borrow::Cow;
-
-    use super::*;
-    use crate::meta::MetaCommand;
-
-    const NOW: u64 = 1_800_000_000_000;
-
-    fn root() -> Secret {
-        Secret::new(b"what only the nodes know").expect("long enough")
-    }
-
-    fn key(publish: &[&str], subscribe: &[&str], born_ms: u64) -> AccessKey {
-        let patterns = |texts: &[&str]| texts.iter().map(|&text| Pattern::from(text)).collect();
-        let [publish, subscribe] = [publish, subscribe].map(patterns);
-        AccessKey::new(publish, subscribe, AdminRole::Nothing, born_ms)
-    }
-
-    fn keys(all: &[(&str, &AccessKey)]) -> AccessKeys {
-        let mut settings = MetaState::default();
-        for (name, key) in all {
-            let put = MetaCommand::Put {
-                data_info_id: AccessKey::id(name),
-                version: 1,
-                value: key.value(),
-            };
-            settings.apply(put).expect("there is room");
-            assert_eq!(AccessKey::find(&settings, name).as_ref(), Some(*key));
-        }
-        let mut keys = AccessKeys::new(Some(root()));
-        keys.reload(&settings);
-        keys
-    }
-
-    fn service(name: &str) -> DataInfoId {
-        DataInfoId::new(name, "", "")
-    }
-
-    fn signed(name: &str, secret: &str, at_ms: u64) -> Credentials<'static> {
-        let signer = Signer::new(name, secret);
-        let credentials = signer.sign("instance", at_ms);
-        Credentials {
-            access_key: credentials.access_key.into_owned().into(),
-            instance_id: "instance".into(),
-            signature: credentials.signature.into_owned().into(),
-            timestamp: credentials.timestamp.into_owned().into(),
-        }
-    }
-
-    #[test]
-    fn everything_is_allowed_until_a_key_exists() {
-        let (orders, shop) = (service("com.example.orders.Pay"), service("shop"));
-        assert!(AccessKeys::new(None).allows(None, Permission::Publish, &shop));
-        assert!(!AccessKeys::required(None).allows(None, Permission::Publish, &shop));
-        let of_orders = key(&["com.example.orders.*"], &["*"], 1);
-
-        let keys = keys(&[("orders", &of_orders)]);
-
-        let may = |key_name, permission, service| keys.allows(key_name, permission, service);
-        assert!(may(Some("orders"), Permission::Publish, &orders));
-        assert!(!may(Some("orders"), Permission::Publish, &shop));
-        assert!(may(Some("orders"), Permission::Subscribe, &shop));
-        for unknown in [None, Some("others"), Some("")] {
-            assert!(!may(unknown, Permission::Publish, &orders));
-            assert!(!may(unknown, Permission::Subscribe, &orders));
-        }
-    }
-
-    #[test]
-    fn keys_include_the_anonymous_permissions() {
-        let (anonymous, one) = (key(&[], &["shop"], 1), key(&["shop"], &[], 1));
-        let keys = keys(&[(ANONYMOUS, &anonymous), ("one", &one)]);
-
-        assert!(keys.allows(None, Permission::Subscribe, &service("shop")));
-        assert!(!keys.allows(None, Permission::Publish, &service("shop")));
-        assert!(keys.allows(Some("one"), Permission::Subscribe, &service("shop")));
-    }
-
-    #[test]
-    fn config_permissions_are_separate_and_an_older_key_has_none() {
-        let stored =
-            r#"{"publish":["*"],"subscribe":["*"],"power":"nothing","operates":false,"born_ms":1}"#;
-        let older: AccessKey = serde_json::from_str(stored).expect("a key");
-        let reader = key(&[], &[], 1).with_config(vec!["*".into()], Vec::new());
-        let keys = keys(&[("older", &older), ("reader", &reader)]);
-
-        let may = |name, permission| keys.allows(Some(name), permission, &service("app.yml"));
-        assert!(!may("older", Permission::ReadConfig) && !may("older", Permission::WriteConfig));
-        assert!(may("reader", Permission::ReadConfig) && !may("reader", Permission::WriteConfig));
-        assert!(!may("reader", Permission::Subscribe));
-        assert_eq!(&*older.value(), stored);
-    }
-
-    #[test]
-    fn a_legacy_operator_key_has_the_highest_role() {
-        let read = |json: &str| serde_json::from_str::<AccessKey>(json).expect("a key");
-        let old = r#"{"publish":[],"subscribe":[],"operates":true,"born_ms":1}"#;
-
-        assert_eq!(read(old).power(), AdminRole::Administer);
-        assert_eq!(
-            read(&old.replace("true", "false")).power(),
-            AdminRole::Nothing
-        );
-        for power in AdminRole::ALL {
-            let key = AccessKey::new(Vec::new(), Vec::new(), power, 1);
-            assert_eq!(read(&key.value()).power(), power);
-        }
-    }
-
-    #[test]
-    fn a_signature_is_valid_only_for_its_key_and_time() {
-        let (one, other) = (key(&["*"], &[], 1), key(&["*"], &[], 2));
-        let keys = keys(&[("one", &one), ("other", &other)]);
-        let secret = one.secret(&root(), "one");
-        let good = signed("one", &secret, NOW);
-        assert_eq!(keys.authenticate(&good, NOW), Some("one"));
-
-        // Clients sign for the current five-minute window, and clocks differ.
-        for (now, is_good) in [
-            (NOW + 9 * 60_000, true),
-            (NOW + 10 * 60_000, false),
-            (NOW - 5 * 60_000, true),
-            (NOW - 5 * 60_000 - 1, false),
-        ] {
-            assert_eq!(keys.authenticate(&good, now).is_some(), is_good, "{now}");
-        }
-        let changed = |change: fn(&mut Credentials<'_>)| {
-            let mut credentials = good.clone();
-            change(&mut credentials);
-            keys.authenticate(&credentials, NOW)
-        };
-        assert_eq!(changed(|it| it.access_key = "other".into()), None);
-        assert_eq!(changed(|it| it.instance_id = "another".into()), None);
-        assert_eq!(
-            changed(|it| it.timestamp = (NOW + 1).to_string().into()),
-            None
-        );
-        assert_eq!(changed(|it| it.signature = Cow::Borrowed("")), None);
-        assert_eq!(
-            changed(|it| it.signature = Cow::Borrowed("no base64!")),
-            None
-        );
-        // A recreated key has a different secret.
-        let stale = other.secret(&root(), "one");
-        assert_eq!(keys.authenticate(&signed("one", &stale, NOW), NOW), None);
-    }
-
-    #[test]
-    fn a_password_yields_a_token_that_expires() {
-        let one = key(&["*"], &[], 1);
-        let keys = keys(&[("one", &one), (ANONYMOUS, &key(&[], &["*"], 1))]);
-        let secret = one.secret(&root(), "one");
-        assert_eq!(keys.log_in("one", "guess", NOW), None);
-        assert_eq!(keys.log_in("two", &secret, NOW), None);
-
-        let token = keys.log_in("one", &secret, NOW).expect("the right one");
-
-        assert_eq!(keys.verify_token(&token, NOW), Some("one"));
-        assert_eq!(keys.verify_token(&token, NOW + limits::TOKEN_TTL_MS), None);
-        for forged in [
-            token.replace("one", ANONYMOUS),
-            token.replace(":1800", ":1900"),
-            token[..token.len() - 1].to_owned(),
-            "one".to_owned(),
-            String::new(),
-        ] {
-            assert_eq!(keys.verify_token(&forged, NOW), None, "{forged}");
-        }
-        assert!(!format!("{keys:?}").contains(&secret));
-    }
-
-    #[test]
-    fn secrets_and_tokens_are_as_specified() {
-        let shop = key(&["*"], &[], 7);
-        let token = "shop:1800000001000:7kCzBzvqBrU_tlMz6JbuoobRWq3rtEYf7A7mdY2_js8";
-
-        assert_eq!(
-            shop.secret(&root(), "shop"),
-            "HrVqTeEfaCj8rhnPDTb_ZyJ0y-R8_IDt-hkHGQlVpiQ"
-        );
-        assert_eq!(
-            shop.secret(&root().hardened("prod"), "shop"),
-            "FRLLDWTDQTIQ602zWiRI9p_BA4cZkhCEXheY5AtkviQ"
-        );
-        assert_eq!(
-            keys(&[("shop", &shop)]).verify_token(token, NOW),
-            Some("shop")
-        );
-    }
-}
+mod tests;

@@ -65,6 +65,11 @@ pub trait HttpService: 'static {
     /// What `admit` learned from the request's head.
     type Context;
 
+    /// Starts work whose result `admit` needs, such as the check of a password.
+    fn prepare(&self, _head: &RequestHead, _peer: SocketAddr) -> Option<Preparation> {
+        None
+    }
+
     /// Examines a request before its body is read. Admits it, redirects it to another server, or
     /// returns a refusal.
     fn admit(
@@ -92,6 +97,9 @@ pub trait HttpService: 'static {
     /// Takes over a connection that speaks HTTP/2. The default closes it.
     fn take_over(&self, _connection: Http2Connection) {}
 }
+
+/// What a request waits for before it is examined.
+pub type Preparation = std::pin::Pin<Box<dyn Future<Output = ()>>>;
 
 /// Marks the extensions of a head that came through TLS.
 #[derive(Clone, Copy, Debug)]

@@ -1,5 +1,6 @@
 //! The command line: argument parsing and every command except the server itself.
 
+pub mod access;
 pub mod admin_commands;
 pub mod args;
 pub mod backup;

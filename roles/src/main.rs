@@ -221,9 +221,27 @@ fn change_access(flags: Flags, subcommand: AccessCommand) -> Result<Output, Erro
         AccessCommand::AddKey {
             name,
             permissions,
+            password_file,
             anyway,
             admin,
-        } => open(flags, admin)?.add_key(&name, &permissions, anyway)?,
+        } => match password_file {
+            Some(file) => {
+                open(flags, admin)?.add_key_with_password(&name, &permissions, anyway, &file)?
+            }
+            None => open(flags, admin)?.add_key(&name, &permissions, anyway)?,
+        },
+        AccessCommand::RotateKey {
+            name,
+            overlap,
+            password_file,
+            admin,
+        } => open(flags, admin)?.rotate_key(&name, overlap, password_file.as_deref())?,
+        AccessCommand::AcceptNacosTokens {
+            key_file,
+            until,
+            admin,
+        } => open(flags, admin)?.accept_nacos_tokens(&key_file, until)?,
+        AccessCommand::RefuseNacosTokens { admin } => open(flags, admin)?.refuse_nacos_tokens()?,
         AccessCommand::RemoveKey { name, admin } => open(flags, admin)?.remove_key(&name)?,
         AccessCommand::List { admin, .. } => open(flags, admin)?.keys()?,
     })

@@ -123,6 +123,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
             .map_err(StartError::unavailable)?,
     };
     let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, persisted);
+    plan.start_password_thread()?;
     let (bolt, nacos, addresses) = (ports.bolt[0], ports.nacos(), listening_addresses(&ports));
     let join = |listeners| prepare_cluster(&config, directory.path(), &mut plan, listeners, bolt);
     let mut cluster = ports.links.map(join).transpose()?;
@@ -441,6 +442,11 @@ impl CorePlan {
         };
         let identity = SessionIdentity::new(me, self.incarnation, self.cores);
         self.setup.recover(identity, self.seed)
+    }
+
+    fn start_password_thread(&self) -> Result<(), StartError> {
+        let started = self.nacos.access.node_guard.start_password_thread();
+        started.map_err(|error| StartError::Unavailable(format!("cannot start a thread: {error}")))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Access keys and the permissions that they give clients and operators.
 
 mod ownership;
+mod passwords;
 mod requirements;
 mod revocation;
 mod throttling;

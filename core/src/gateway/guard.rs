@@ -164,26 +164,30 @@ impl Guard {
         self.keys.is_disabled()
     }
 
-    /// Checks a credential. Returns `None` if it has expired: that is not a guess, because the
-    /// answer does not depend on the secret.
+    /// Checks a credential against the derived secrets. Returns `None` if it has expired or is a stale
+    /// token: correct clients send those, so they are not guesses.
     pub fn verify(&self, credential: Credential<'_>, now_ms: u64) -> Option<Verification> {
-        let (keys, name) = (&self.keys, credential.key_name());
+        let (keys, name) = (&self.keys, self.claimed_name(credential));
         let (is_right, parts) = match credential {
             Credential::Token(token) if AccessKeys::has_expired(token, now_ms) => return None,
             Credential::Signature(signed) if !AccessKeys::is_timely(signed, now_ms) => return None,
-            Credential::Password(_, secret) => (keys.has_secret(name, secret), [name, secret]),
+            Credential::Password(_, secret) => (
+                keys.match_secret(name, secret, now_ms).is_some(),
+                [name, secret],
+            ),
             Credential::Token(token) => {
-                (keys.verify_token(token, now_ms) == Some(name), [token, ""])
+                let is_right = keys.verify_token(token, now_ms) == Some(name);
+                if !is_right && AccessKeys::is_plausible(token, now_ms) {
+                    return None;
+                }
+                (is_right, [token, ""])
             }
             Credential::Signature(signed) => {
                 let is_right = keys.authenticate(signed, now_ms).is_some();
                 (is_right, [name, &*signed.signature])
             }
         };
-        let key = keys.find(name).map(|key| Principal {
-            name: name.into(),
-            generation: Some(key.born_ms),
-        });
+        let key = keys.find(name).map(|key| key.principal(name));
         let target = key.as_ref().map(|key| GuessTarget::Key(key.owner()));
         Some(Verification {
             attempt: Attempt::new(target.unwrap_or(GuessTarget::UnknownKey), &parts, is_right),
@@ -199,14 +203,21 @@ impl Guard {
         credential: Credential<'_>,
     ) -> bool {
         let key = principal.filter(|it| it.generation.is_some());
-        self.key_name(key) == Some(credential.key_name())
+        self.key_name(key) == Some(self.claimed_name(credential))
+    }
+
+    fn claimed_name<'a>(&'a self, credential: Credential<'a>) -> &'a str {
+        match credential {
+            Credential::Token(_) => self.keys.name_in_token(credential.key_name()),
+            _ => credential.key_name(),
+        }
     }
 
     /// The name of the principal's key, unless that key was removed or created again.
     pub fn key_name<'a>(&self, principal: Option<&'a Principal>) -> Option<&'a str> {
         let principal = principal?;
         let key = self.keys.find(&principal.name)?;
-        let is_current = principal.generation.is_none_or(|it| it == key.born_ms);
+        let is_current = principal.generation.is_none_or(|it| it == key.generation());
         is_current.then_some(&principal.name)
     }
 

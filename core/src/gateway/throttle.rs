@@ -5,9 +5,9 @@
 //! - Each key has its own delay, and so has the admin token.
 //! - Repeating a wrong secret does not count as another guess.
 //! - A key that has authenticated from an address is not delayed there. Its secret has 256 bits.
-//!   The admin token is chosen by a person, so it has no such exemption.
+//!   A person chooses the admin token and passwords, so they have no such exemption.
 //!
-//! An IPv6 host can change its address for each guess, so wrong admin tokens also count toward a
+//! An IPv6 host can change its address for each guess, so guesses at those two also count toward a
 //! higher limit of their /64 network. One address alone cannot reach that limit.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +28,8 @@ pub enum GuessTarget {
     AdminToken,
     /// The secret of an existing access key.
     Key(RegistrationOwner),
+    /// The chosen password of an access key.
+    Password(RegistrationOwner),
     /// The secret of a key that does not exist.
     UnknownKey,
 }
@@ -49,6 +51,16 @@ impl Attempt {
             std::array::from_fn(|at| digest[at])
         });
         Self { target, wrong }
+    }
+
+    /// The network whose limit it counts toward.
+    fn network(&self, address: IpAddr) -> Option<ThrottleKey> {
+        let group = AddressKey::grouped(address);
+        let is_chosen = matches!(
+            self.target,
+            GuessTarget::AdminToken | GuessTarget::Password(_)
+        );
+        (group.is_network() && is_chosen).then_some((group, self.target))
     }
 }
 
@@ -128,11 +140,7 @@ impl Throttle {
     /// Records an attempt from `address`, and decides how to answer it.
     pub fn judge(&mut self, now: Instant, address: IpAddr, attempt: &Attempt) -> Verdict {
         let key = (AddressKey::exact(address), attempt.target);
-        let group = AddressKey::grouped(address);
-        let has_network_limit = group.is_network() && attempt.target == GuessTarget::AdminToken;
-        let network = has_network_limit.then_some((group, attempt.target));
-        let network_wait = network.map_or(Duration::ZERO, |it| self.wait(now, it));
-        let wait = self.wait(now, key).max(network_wait);
+        let (network, wait) = (attempt.network(address), self.delay(now, address, attempt));
         match attempt.wrong {
             None if wait.is_zero() || self.established.admits(address, attempt) => {
                 self.established.insert(address, attempt);
@@ -147,6 +155,13 @@ impl Throttle {
             }
             _ => Verdict::Wait(wait),
         }
+    }
+
+    /// How long `address` must wait before such an attempt counts.
+    pub fn delay(&self, now: Instant, address: IpAddr, attempt: &Attempt) -> Duration {
+        let of_network = attempt.network(address).map(|it| self.wait(now, it));
+        let of_address = self.wait(now, (AddressKey::exact(address), attempt.target));
+        of_address.max(of_network.unwrap_or_default())
     }
 
     fn recent_failures(&self, now: Instant, key: ThrottleKey) -> Option<&Failures> {
@@ -255,8 +270,13 @@ mod tests {
     }
 
     #[test]
-    fn an_established_key_is_not_delayed_but_the_admin_token_is() {
-        for (target, is_exempt) in [(key("orders"), true), (AdminToken, false)] {
+    fn an_established_key_is_not_delayed_but_a_chosen_secret_is() {
+        let password = GuessTarget::Password(RegistrationOwner::new("orders", Some(1)));
+        for (target, is_exempt) in [
+            (key("orders"), true),
+            (AdminToken, false),
+            (password, false),
+        ] {
             let mut throttle = Throttle::default();
             assert_eq!(throttle.judge(NOW, REMOTE, &right(target)), Verdict::Right);
             exhaust(&mut throttle, target);

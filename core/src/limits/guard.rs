@@ -26,3 +26,26 @@ pub const PRINCIPALS_PER_CONNECTION_MAX: usize = 16;
 /// Maximum number of applications of one address whose refusals get their own log lines. The rest
 /// share theirs, because a client can invent names.
 pub const REFUSAL_LOG_APPS_MAX: usize = 16;
+/// The length of a password that bcrypt reads.
+pub const PASSWORD_BYTES_MAX: usize = 72;
+/// The bcrypt cost of a chosen password, as in Nacos.
+pub const PASSWORD_COST: u32 = 10;
+/// The bcrypt costs of imported hashes. The highest takes about a second.
+pub const PASSWORD_COSTS: std::ops::RangeInclusive<u32> = 4..=14;
+/// Maximum number of different passwords that wait for bcrypt on a node, half of them for one
+/// address. A further one is refused as busy.
+pub const PASSWORD_JOBS_MAX: usize = 512;
+/// Maximum size of all gRPC calls that wait for bcrypt on a node. A further one proceeds without its password.
+pub const PASSWORD_WAITING_BYTES_MAX: usize = 16 << 20;
+/// How long a request waits for bcrypt. The work goes on, so a retry finds the result.
+pub const PASSWORD_WAIT_MAX: Duration = Duration::from_secs(8);
+/// How often a waiting request checks for that result.
+pub const PASSWORD_POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// A node remembers this many right passwords, and at most twice as many wrong ones.
+pub const PASSWORD_RESULTS_MAX: usize = 20_000;
+/// Maximum number of replaced secrets of one key that are valid at a time.
+pub const PREVIOUS_SECRETS_MAX: usize = 3;
+/// How many days ahead the overlap of a rotation, or the acceptance of Nacos tokens, may end.
+pub const OVERLAP_DAYS_MAX: u64 = 30;
+/// Maximum size of a token from Nacos, and of its signing key.
+pub const NACOS_TOKEN_BYTES_MAX: usize = 4 << 10;

@@ -49,6 +49,12 @@ pub fn is_record(id: &DataInfoId) -> bool {
         || *id == time_scale::id()
         || *id == absent_nodes_id()
         || *id == importer_id()
+        || *id == nacos_tokens_id()
+}
+
+/// The id under which the signing key of Nacos is stored.
+pub fn nacos_tokens_id() -> DataInfoId {
+    DataInfoId::new("access.nacos_tokens", "", STORE_GROUP)
 }
 
 /// The id under which a node records that it is importing its settings.

@@ -80,6 +80,9 @@ impl<S: HttpService> Exchanges<'_, S> {
             *response.status_mut() = StatusCode::NO_CONTENT;
             Err(Box::new(response))
         } else {
+            if let Some(preparation) = self.service.prepare(&head, self.origin.peer) {
+                preparation.await;
+            }
             self.service.admit(&head, self.origin.peer)
         };
         let (context, urgency) = match admitted {

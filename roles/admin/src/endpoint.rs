@@ -25,6 +25,7 @@ pub(super) enum Endpoint {
     Centers,
     TimeScale,
     Keys,
+    NacosTokens,
     Instances,
     Overrides,
     History,
@@ -171,8 +172,7 @@ pub(super) enum AdminChange {
     RemovePeers,
     ReplicaCount,
     TimeScale,
-    AddKey,
-    RemoveKey,
+    Key(KeyAction),
     AddCenter,
     RemoveCenter,
     Restore,
@@ -194,8 +194,7 @@ impl AdminChange {
             | Self::SetPeers
             | Self::ResetPeers
             | Self::RemovePeers
-            | Self::AddKey
-            | Self::RemoveKey
+            | Self::Key(_)
             | Self::AddCenter
             | Self::RemoveCenter
             | Self::Restore
@@ -219,6 +218,17 @@ impl AdminChange {
             | Self::MoveClients(_) => AdminRole::Operate,
         }
     }
+}
+
+/// A change of the access keys, or of the tokens that stand for them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum KeyAction {
+    Add,
+    Remove,
+    Rotate,
+    Import,
+    AcceptNacosTokens,
+    RefuseNacosTokens,
 }
 
 /// What to do with the override of an instance.

@@ -37,6 +37,11 @@ impl Route {
         matches!(self.endpoint, Endpoint::Change(AdminChange::Config(_)))
     }
 
+    /// Whether its body may hold a password, a hash or a signing key.
+    pub(super) fn carries_secrets(&self) -> bool {
+        matches!(self.endpoint, Endpoint::Change(AdminChange::Key(_)))
+    }
+
     /// The admin role that the route requires.
     pub(super) fn required_role(&self) -> AdminRole {
         match self.endpoint {

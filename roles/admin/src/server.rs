@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::{fmt, io};
 
 use hyper::Method;
-use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::http::access::{AccessPolicy, bearer};
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::runtime::port_hint::PortHint;
@@ -16,7 +16,7 @@ use rollcall_core::gateway::{Protocol, Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_io::http::{
     Admitted, HandoffChannel, HttpLimits, HttpListener, HttpRefusal, HttpRequest, HttpResponse,
-    HttpServer, HttpService, RequestHead, Urgency,
+    HttpServer, HttpService, Preparation, RequestHead, Urgency,
 };
 
 use super::api::session_nodes::{self, Reach};
@@ -250,13 +250,14 @@ impl AdminServer {
             Endpoint::Centers => Ok(api::centers::list(&**node)),
             Endpoint::TimeScale => Ok(api::time_scale::show(&**node)),
             Endpoint::Keys => Ok(api::keys::list(&**node)),
+            Endpoint::NacosTokens => Ok(api::keys::nacos::show_tokens(&**node)),
             Endpoint::Instances => api::instances::list(&**node, call).await,
             Endpoint::History => history::list(&**node, &call.params).await,
             Endpoint::Subscribers => history::subscribers::list(&**node, &call.params).await,
             Endpoint::Overrides => api::instances::list_overrides(&**node, call),
             Endpoint::Root => Ok(console::redirect(console::ROOT)),
             Endpoint::Console(page) => console::render(&self.page_context(call), page).await,
-            Endpoint::SignIn => self.sign_in(role, call),
+            Endpoint::SignIn => self.sign_in(role, call).await,
             Endpoint::SignOut => sign_in::sign_out(call),
             Endpoint::Change(change) => self.dispatch_change(change, call).await,
             Endpoint::ClientsOffQuery => Ok(api::clients::query(&**node)),
@@ -388,8 +389,7 @@ impl AdminServer {
             AdminChange::RemovePeers => api::voters::remove_peers(&self.node, call).await,
             AdminChange::ReplicaCount => api::cluster::set_replica_count(node, call).await,
             AdminChange::TimeScale => api::time_scale::set(node, call).await,
-            AdminChange::AddKey => api::keys::add(node, call, &self.access).await,
-            AdminChange::RemoveKey => api::keys::remove(node, call, &self.access).await,
+            AdminChange::Key(action) => api::keys::change(node, call, &self.access, action).await,
             AdminChange::AddCenter => api::centers::add(node, call).await,
             AdminChange::RemoveCenter => api::centers::remove(node, call).await,
             AdminChange::Restore => api::backup::restore(node, call, &self.access).await,
@@ -469,6 +469,11 @@ pub(super) struct AdmittedRoute {
 
 impl HttpService for AdminPort {
     type Context = AdmittedRoute;
+
+    fn prepare(&self, head: &RequestHead, peer: SocketAddr) -> Option<Preparation> {
+        let (admin, given) = (&self.admin, bearer(&head.headers)?);
+        access::prepare(&admin.access, given, peer, &admin.node.meta())
+    }
 
     fn admit(
         &self,

@@ -127,6 +127,7 @@ impl ClientApis {
         let has_no_listeners = grpc.is_empty() && http.iter().all(|it| it.listeners.is_empty());
         if let Some(sources) = http {
             let port = HttpPort {
+                is_handoff: false,
                 gateway: Rc::clone(&self.gateway),
                 nacos: Rc::clone(&self.nacos),
                 http: Rc::clone(&self.http),

@@ -12,6 +12,7 @@ use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, LOCATION
 use hyper::http::uri::Authority;
 use hyper::{Method, StatusCode};
 use rollcall_base::config::redaction::redact_url;
+use rollcall_base::http::browser::{is_from_browser, may_be_from_page};
 use rollcall_base::http::{is_v1_path, reply};
 use rollcall_base::runtime::port_hint::PortHint;
 use rollcall_core::gateway::Protocol;
@@ -19,7 +20,7 @@ use rollcall_core::protocol::http::ParameterError;
 use rollcall_core::protocol::nacos::{ContextPath, Form, context_path};
 use rollcall_io::http::{
     Admitted, HandoffChannel, Http2Connection, HttpBody, HttpCapacity, HttpListener, HttpRefusal,
-    HttpRequest, HttpResponse, HttpServer, HttpService, OverTls, RequestHead, Urgency,
+    HttpRequest, HttpResponse, HttpServer, HttpService, OverTls, Preparation, RequestHead, Urgency,
 };
 
 use super::gateway::{Gateway, HttpError};
@@ -52,6 +53,8 @@ pub(super) struct HttpPort {
     pub(super) admin_port: u16,
     pub(super) is_admin_path: fn(&str) -> bool,
     pub(super) context_path: ContextPath,
+    /// Whether it serves the connections that the admin port hands over.
+    pub(super) is_handoff: bool,
 }
 
 /// What the path of a request names.
@@ -95,6 +98,7 @@ impl HttpPort {
             // The admin port hands over no Nacos requests, even if their context path is the root.
             port: Self {
                 context_path: ContextPath::default(),
+                is_handoff: true,
                 ..self
             },
             to_admin_port: sources.from_admin_port.clone(),
@@ -134,8 +138,13 @@ impl HttpPort {
             _ => {}
         }
         let is_tls = head.extensions.get::<OverTls>().is_some();
+        let is_browser = if self.is_handoff {
+            is_from_browser(&head.headers)
+        } else {
+            may_be_from_page(head)
+        };
         self.gateway
-            .admit_http(target.protocol(), head, peer, is_tls)?;
+            .admit_http(target.protocol(), head, peer, is_tls, is_browser)?;
         if let Some(allowed) = allowed
             && !allowed.split(", ").any(|it| it == head.method.as_str())
         {
@@ -158,6 +167,9 @@ impl HttpPort {
         let head = &request.head;
         let content_type = head.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
         let form = Form::of_request(head.uri.query(), content_type, &request.body)?;
+        if let Some(preparation) = self.gateway.prepare_http(head, request.peer, &form) {
+            preparation.await;
+        }
         let caller =
             self.gateway
                 .authenticate_http(Protocol::NacosHttp, head, request.peer, &form)?;
@@ -205,6 +217,14 @@ impl HttpPort {
 
 impl HttpService for HttpPort {
     type Context = Destination;
+
+    fn prepare(&self, head: &RequestHead, peer: SocketAddr) -> Option<Preparation> {
+        if !is_v1_path(head.uri.path()) || !self.gateway.has_passwords() {
+            return None;
+        }
+        let form = Form::of_request(head.uri.query(), None, &[]).ok()?;
+        self.gateway.prepare_http(head, peer, &form)
+    }
 
     fn admit(
         &self,
@@ -291,6 +311,10 @@ struct AdminPortHandoff {
 
 impl HttpService for AdminPortHandoff {
     type Context = Destination;
+
+    fn prepare(&self, head: &RequestHead, peer: SocketAddr) -> Option<Preparation> {
+        self.port.prepare(head, peer)
+    }
 
     fn admit(
         &self,

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::cli::access::key_lines;
 use crate::cli::args::{KeyPermissions, TimeScale};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
@@ -34,7 +35,9 @@ struct ChangeResponse {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct AddedKey {
-    secret_key: String,
+    secret_key: Option<String>,
+    #[serde(default)]
+    has_password: bool,
     /// Absent if the node ignores the permissions for configuration entries.
     read_config: Option<Value>,
 }
@@ -212,31 +215,18 @@ impl CommandClient {
         permissions: &KeyPermissions,
         anyway: bool,
     ) -> Result<Output, StatusError> {
-        let patterns = [
-            ("publish", &permissions.publish),
-            ("subscribe", &permissions.subscribe),
-            ("readConfig", &permissions.read_config),
-            ("writeConfig", &permissions.write_config),
-        ];
-        let patterns = patterns.map(|(parameter, list)| {
-            format!(
-                "&{parameter}={}",
-                escaped(list.as_deref().unwrap_or_default())
-            )
-        });
-        let (key, patterns, may) = (escaped(name), patterns.concat(), permissions.may.as_str());
-        let path = format!("/api/access/add?name={key}{patterns}&may={may}&anyway={anyway}");
+        let path = add_key_path(name, permissions, anyway);
         let added: AddedKey = self.data(self.post_for_data(&path, "")?)?;
+        if added.secret_key.is_none() && !added.has_password {
+            return Err(self.unexpected("missing field `secretKey`"));
+        }
         let has_config = permissions.read_config.is_some() || permissions.write_config.is_some();
         if has_config && added.read_config.is_none() {
             warn(
                 "this node's release ignores --read-config and --write-config; repeat the command on an upgraded node",
             );
         }
-        Ok(Output::lines([
-            format!("access key  {name}"),
-            format!("secret key  {}", added.secret_key),
-        ]))
+        Ok(Output::lines(key_lines(name, added.secret_key)))
     }
 
     /// Revokes an access key.
@@ -340,6 +330,24 @@ impl CommandClient {
         let data = data.ok_or_else(|| self.unexpected("missing field `data`"))?;
         serde_json::from_value(data).map_err(|error| self.unexpected(&error.to_string()))
     }
+}
+
+/// The request that adds a key with these permissions.
+pub(super) fn add_key_path(name: &str, permissions: &KeyPermissions, anyway: bool) -> String {
+    let patterns = [
+        ("publish", &permissions.publish),
+        ("subscribe", &permissions.subscribe),
+        ("readConfig", &permissions.read_config),
+        ("writeConfig", &permissions.write_config),
+    ];
+    let patterns = patterns.map(|(parameter, list)| {
+        format!(
+            "&{parameter}={}",
+            escaped(list.as_deref().unwrap_or_default())
+        )
+    });
+    let (key, patterns, may) = (escaped(name), patterns.concat(), permissions.may.as_str());
+    format!("/api/access/add?name={key}{patterns}&may={may}&anyway={anyway}")
 }
 
 /// Percent-encodes a value for a URL's query string.

@@ -22,6 +22,7 @@ use rollcall_base::config::{HTTP_VARIABLE, units};
 use rollcall_core::auth::AdminRole;
 use serde::Deserialize;
 
+use crate::cli::access::PeriodEnd;
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
@@ -366,9 +367,44 @@ pub enum AccessCommand {
         /// The permissions
         #[command(flatten)]
         permissions: KeyPermissions,
+        /// File with a password to use instead of a generated secret; `-` is standard input
+        #[arg(long, value_name = "FILE")]
+        password_file: Option<PathBuf>,
         /// Create the first key even though it locks out connected clients
         #[arg(long)]
         anyway: bool,
+        /// The node to contact
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Replace the secret or the password of an access key, and keep the previous one valid for a while
+    RotateKey {
+        /// Name of the key
+        name: String,
+        /// When the previous secret ends: a duration such as 24h, a time, or 0
+        #[arg(long, value_name = "TIME", value_parser = PeriodEnd::parse)]
+        overlap: PeriodEnd,
+        /// File with a password to use instead of a generated secret; `-` is standard input
+        #[arg(long, value_name = "FILE")]
+        password_file: Option<PathBuf>,
+        /// The node to contact
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Accept the tokens that Nacos issued to imported users, until a given time
+    AcceptNacosTokens {
+        /// File with the signing key of Nacos; `-` is standard input
+        #[arg(long, value_name = "FILE")]
+        key_file: PathBuf,
+        /// When to stop: a duration such as 6h, or a time
+        #[arg(long, value_name = "TIME", value_parser = PeriodEnd::parse)]
+        until: PeriodEnd,
+        /// The node to contact
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Stop accepting the tokens of Nacos, and remove its signing key
+    RefuseNacosTokens {
         /// The node to contact
         #[command(flatten)]
         admin: AdminArgs,

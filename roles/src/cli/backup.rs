@@ -21,6 +21,8 @@ use file::{BackupFile, OMITTED, VALUES};
 
 /// The path for backing up and restoring the operator settings.
 const BACKUP: &str = "/api/operators";
+/// How a backup spells a password hash that its author may not read.
+const HIDDEN_HASH: &str = r#"\"password_hash\":\"***\""#;
 /// The size of the access keys in one request of a restore. The node commits them one by one
 /// before it responds.
 const KEY_BATCH_BYTES_MAX: usize = 64 << 10;
@@ -42,6 +44,11 @@ fn fetch(client: &CommandClient, query: &str) -> Result<Output, StatusError> {
     if sections.contains_key(OMITTED) {
         warn(
             "this backup lacks the configuration entries; they need the admin token, the role administer, or a key with --read-config '*'; to omit them without this warning, use --without-configs",
+        );
+    }
+    if json.contains(HIDDEN_HASH) {
+        warn(
+            "this backup lacks the passwords of access keys; they need the admin token or the role administer",
         );
     }
     if sections.contains_key(VALUES) {

@@ -157,6 +157,6 @@ fn powershell_and_fetch_may_write_and_a_page_may_not() {
     }
     assert_eq!(
         statuses("User-Agent: Mozilla/5.0 Firefox/128.0\r\n"),
-        [403; 3]
+        [403, 200, 403]
     );
 }

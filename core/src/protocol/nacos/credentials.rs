@@ -8,6 +8,9 @@ use base64::engine::general_purpose::STANDARD;
 /// The token that a login returns while access control is off.
 pub const OPEN_TOKEN: &str = "no-rights-are-checked";
 
+/// The token that Nacos returns in that case.
+const NACOS_OPEN_TOKEN: &str = "AUTH_DISABLED";
+
 /// What a request presents. Nothing of it has been verified.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct PresentedCredentials {
@@ -28,14 +31,14 @@ impl PresentedCredentials {
             let (scheme, value) = authorization?.split_once(' ')?;
             scheme.eq_ignore_ascii_case(expected).then(|| value.trim())
         };
-        let bearer = of_scheme("bearer").filter(|it| *it != OPEN_TOKEN);
-        let token = field("accessToken").or(bearer.filter(|it| is_login_token(it)));
+        let bearer = of_scheme("bearer").filter(|it| ![OPEN_TOKEN, NACOS_OPEN_TOKEN].contains(it));
+        let token = field("accessToken").or(bearer.filter(|it| is_issued_token(it)));
         let password = field("username").zip(field("password"));
         let password = password.map(|(name, secret)| (name.to_owned(), secret.to_owned()));
         Self {
             token: token.map(str::to_owned),
             password: password.or_else(|| decode_basic(of_scheme("basic")?)),
-            bearer: bearer.filter(|it| !is_login_token(it)).map(str::to_owned),
+            bearer: bearer.filter(|it| !is_issued_token(it)).map(str::to_owned),
         }
     }
 }
@@ -45,6 +48,16 @@ impl fmt::Debug for PresentedCredentials {
         f.debug_struct("PresentedCredentials")
             .finish_non_exhaustive()
     }
+}
+
+/// Whether a text looks like the result of a login, at a node or at Nacos.
+pub fn is_issued_token(text: &str) -> bool {
+    is_login_token(text) || is_nacos_token(text) || [OPEN_TOKEN, NACOS_OPEN_TOKEN].contains(&text)
+}
+
+/// Whether a text has the form of a JSON Web Token.
+pub fn is_nacos_token(text: &str) -> bool {
+    text.starts_with("eyJ") && !text.contains(':') && text.splitn(4, '.').count() == 3
 }
 
 /// Whether a text has the form `name:expiry:proof`, with a time in milliseconds and a SHA-256 proof.

@@ -231,8 +231,10 @@ impl SubscriptionHandler<'_> {
     ) {
         let provided = meta.provided(&data_info_id);
         let version = provided.map_or(0, |provided| u64::try_from(provided.version).unwrap_or(0));
-        let value = provided.and_then(|provided| provided.value.as_deref());
-        let body = Bytes::from(received_config_data::encode_body(value));
+        let value = provided.and_then(|provided| {
+            crate::auth::public_value(&data_info_id, provided.value.as_ref()?)
+        });
+        let body = Bytes::from(received_config_data::encode_body(value.as_deref()));
         let key = TopicKey {
             data_info_id,
             projection: Projection::Config,

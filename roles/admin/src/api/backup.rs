@@ -6,7 +6,7 @@ use std::time::Duration;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::params;
 use rollcall_base::http::reply::{self, ApiError};
-use rollcall_core::auth::AccessKey;
+use rollcall_core::auth::{AccessKey, AdminRole, public_value};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster_settings::is_record;
@@ -19,7 +19,7 @@ use rollcall_io::executor::rt;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use serde::{Deserialize, Serialize};
 
-use super::{ApiCall, meta, openness};
+use super::{ApiCall, keys, meta, openness};
 use crate::auth::audit::with_detail;
 use crate::configs::import::audit_detail;
 use crate::configs::record::{self, ConfigRecord};
@@ -78,7 +78,16 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         let meta = node.meta();
         (stored_values(&meta), disabled_clients(&meta))
     };
-    let values = values.into_iter().map(|(id, data)| BackupValue {
+    let sees_hashes = call.admin_role == AdminRole::Administer;
+    let values = values.into_iter().filter_map(move |(id, data)| {
+        let data = if sees_hashes {
+            data
+        } else {
+            public_value(&id, &data)?
+        };
+        Some((id, data))
+    });
+    let values = values.map(|(id, data)| BackupValue {
         data_id: id.data_id().to_owned(),
         instance_id: id.instance_id().to_owned(),
         group: id.group().to_owned(),
@@ -233,8 +242,15 @@ fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool
     let switches = Switch::ALL.map(Switch::data_info_id);
     for command in commands {
         match command {
-            MetaCommand::Put { data_info_id, .. } if AccessKey::is_key_id(data_info_id) => {
-                has_keys = true
+            MetaCommand::Put {
+                data_info_id,
+                value,
+                ..
+            } if AccessKey::is_key_id(data_info_id) => {
+                has_keys = true;
+                if AccessKey::from_stored(data_info_id, value).is_some_and(|it| it.lacks_hash()) {
+                    effects.push(format!("the backup lacks the password of key {}; set one with `rollcall access rotate-key`", data_info_id.data_id()));
+                }
             }
             MetaCommand::Put {
                 data_info_id,
@@ -275,8 +291,9 @@ fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool
 /// The commands that bring the node's settings in line with `backup`.
 fn commands(node: &dyn AdminNode, backup: Backup) -> Result<Vec<MetaCommand>, ApiError> {
     let (state, mut commands) = (node.meta(), Vec::new());
-    for value in backup.values {
+    for mut value in backup.values {
         let id = DataInfoId::new(&value.data_id, &value.instance_id, &value.group);
+        value.data = keys::restored_value(node, &id, value.data)?;
         let before = state.provided(&id);
         // Each cluster has its own records, but an earlier release includes them in a backup.
         if is_record(&id) || before.is_some_and(|it| it.value.as_deref() == Some(&*value.data)) {

@@ -1,74 +1,181 @@
 //! Manages access keys, which grant permissions for services, for configuration entries and on the
-//! admin ports. A key's secret is returned only by the request that adds the key.
+//! admin ports. A key's secret is returned only by the request that adds or rotates the key.
+
+mod input;
+pub(crate) mod nacos;
 
 use rollcall_base::config::redaction::redact;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
+use rollcall_core::auth::{
+    ANONYMOUS, AccessKey, AdminRole, ImportState, PASSWORD_PROTOCOL, Pattern,
+};
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
+use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{ApiCall, centers, meta, openness};
+use crate::endpoint::KeyAction;
 use crate::node::AdminNode;
 use crate::{gather, settings};
 
 /// `/api/access`.
 pub(crate) fn list(node: &dyn AdminNode) -> HttpResponse {
     let keys = AccessKey::all(&node.meta());
-    let entries = keys.iter().map(|(name, key)| {
-        json!({
-            "accessKey": name, "publish": key.publish, "subscribe": key.subscribe, "may": key.power(),
-            "readConfig": key.read_config, "writeConfig": key.write_config,
-        })
-    });
+    let entries = keys
+        .iter()
+        .map(|(name, key)| describe(name, key, node.wall_ms()));
     reply::json(&entries.collect::<Vec<_>>())
 }
 
-/// `/api/access/add?name=&publish=&subscribe=&readConfig=&writeConfig=&may=&anyway=`: adds a key, or
-/// changes the permissions of an existing key, which keeps its secret.
-pub(crate) async fn add(
+fn describe(name: &str, key: &AccessKey, now_ms: u64) -> Value {
+    let mut entry = json!({
+        "accessKey": name, "publish": key.publish, "subscribe": key.subscribe, "may": key.power(),
+        "readConfig": key.read_config, "writeConfig": key.write_config,
+    });
+    if !key.is_plain() {
+        entry["hasPassword"] = key.password_hash.is_some().into();
+        entry["imported"] = key.imported.is_some().into();
+        entry["changedSinceImport"] = (key.imported == Some(ImportState::Changed)).into();
+        entry["overlapUntilMs"] = key.overlap_until_ms(now_ms).into();
+    }
+    entry
+}
+
+/// Calls the handler of a change.
+pub(crate) async fn change(
     node: &dyn AdminNode,
     call: &ApiCall,
     access: &AccessPolicy,
+    action: KeyAction,
 ) -> Result<HttpResponse, ApiError> {
-    let name = centers::name(call)?;
-    if name.contains(':') {
-        return Ok(reply::refused("a key name must not contain a colon"));
+    match action {
+        KeyAction::Add => add(node, call, access).await,
+        KeyAction::Remove => remove(node, call, access).await,
+        KeyAction::Rotate => rotate(node, call, access).await,
+        KeyAction::Import => nacos::import(node, call, access).await,
+        KeyAction::AcceptNacosTokens => nacos::accept_tokens(node, call, access).await,
+        KeyAction::RefuseNacosTokens => nacos::refuse_tokens(node).await,
     }
-    let Some(root) = &access.root_secret else {
-        return Ok(reply::refused(
+}
+
+/// The refusal while a node is linked that would reject passwords and show their hashes to readers.
+fn older_node(node: &dyn AdminNode) -> Option<String> {
+    let links = node.facts().cluster?.link_table().links();
+    let older = links
+        .iter()
+        .find(|link| link.protocol < PASSWORD_PROTOCOL)?;
+    Some(format!(
+        "passwords, rotation and Nacos tokens need Rollcall 0.5 on all nodes: {} runs an older release, upgrade it",
+        older.hello.identity.name
+    ))
+}
+
+/// Why this key cannot be stored. The node's settings must be current.
+async fn obstacle(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    access: &AccessPolicy,
+    name: &str,
+    key: &AccessKey,
+) -> Result<Option<String>, ApiError> {
+    let refuse = |why: &str| Ok(Some(why.to_owned()));
+    if access.root_secret.is_none() {
+        return refuse(
             "access keys are derived from the cluster secret, and this cluster has none; set [cluster] secret_file",
-        ));
-    };
-    // The checks and the warnings depend on all keys.
-    settings::require_current(node).await?;
-    let existing = AccessKey::all(&node.meta());
-    if !existing.contains_key(name) && redact(name) != name {
-        return Ok(reply::refused(
-            "a key name is public, and must not contain a secret",
-        ));
+        );
+    }
+    if !key.is_plain() && name == ANONYMOUS {
+        return refuse(
+            "the key anonymous stands for clients without credentials, so it has no password and cannot be rotated",
+        );
+    }
+    if !key.is_plain()
+        && let Some(why) = older_node(node)
+    {
+        return refuse(&why);
     }
     let anyway = call.params.boolean("anyway")?.unwrap_or_default();
+    let existing = AccessKey::all(&node.meta());
+    if existing.contains_key(name) {
+        return Ok(None);
+    }
+    if redact(name) != name {
+        return refuse("a key name is public, and must not contain a secret");
+    }
     let locks_out = existing.is_empty() && name != ANONYMOUS && !access.requires_keys;
     if locks_out && !anyway {
         let clients = gather::counts(node).await?.connections;
         if clients > 0 {
-            return Ok(reply::refused(&format!(
+            return refuse(&format!(
                 "adding the first key locks out clients without a key, and {clients} clients are connected; first add a key named \
                  {ANONYMOUS} with their permissions, or pass --anyway"
-            )));
+            ));
         }
     }
-    if existing.len() >= limits::ACCESS_KEYS_MAX && !existing.contains_key(name) {
-        let why = format!(
-            "the limit of {} access keys is reached",
-            limits::ACCESS_KEYS_MAX
-        );
+    let limit = limits::ACCESS_KEYS_MAX;
+    Ok((existing.len() >= limit).then(|| format!("the limit of {limit} access keys is reached")))
+}
+
+fn put(node: &dyn AdminNode, name: &str, key: &AccessKey) -> MetaCommand {
+    let data_info_id = AccessKey::id(name);
+    MetaCommand::Put {
+        version: meta::next_version(node, &data_info_id),
+        data_info_id,
+        value: key.value(),
+    }
+}
+
+/// Commits an operator's change of a key. The response has the secret, unless the key has a password.
+async fn store(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    access: &AccessPolicy,
+    name: &str,
+    mut key: AccessKey,
+) -> Result<HttpResponse, ApiError> {
+    if let Some(why) = obstacle(node, call, access, name, &key).await? {
         return Ok(reply::refused(&why));
     }
+    if AccessKey::find(&node.meta(), name).is_some_and(|it| it != key) {
+        key.imported = key.imported.and(Some(ImportState::Changed));
+    }
+    let mut data = describe(name, &key, node.wall_ms());
+    if let (Some(root), None) = (&access.root_secret, &key.password_hash) {
+        data["secretKey"] = key.secret(root, name).into();
+    }
+    openness::apply(node, access, vec![put(node, name, &key)], Some(data)).await
+}
+
+/// What to store for a value of a backup. A key keeps the hashes that the backup's author could not read.
+pub(super) fn restored_value(
+    node: &dyn AdminNode,
+    id: &DataInfoId,
+    value: String,
+) -> Result<String, ApiError> {
+    let Some(mut key) = AccessKey::from_stored(id, &value).filter(|it| !it.is_plain()) else {
+        return Ok(value);
+    };
+    if let Some(why) = older_node(node) {
+        return Err(ApiError::Invalid { why });
+    }
+    if let Some(existing) = AccessKey::find(&node.meta(), id.data_id()) {
+        key.fill_hashes(&existing);
+    }
+    Ok(key.value().to_string())
+}
+
+/// `/api/access/add?name=&publish=&subscribe=&readConfig=&writeConfig=&may=&anyway=`: adds a key, or
+/// changes the permissions of an existing key. That keeps its secret, unless the body has another `password`.
+async fn add(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    access: &AccessPolicy,
+) -> Result<HttpResponse, ApiError> {
+    let name = input::name(call)?;
     let patterns = |of| {
         let texts = call.params.value(of).unwrap_or_default().split(',');
         let texts = texts.map(str::trim).filter(|text| !text.is_empty());
@@ -82,29 +189,55 @@ pub(crate) async fn add(
         name: "may",
         why: why.to_owned(),
     })?;
-    let created_ms = existing.get(name).map_or(node.wall_ms(), |key| key.born_ms);
-    let key = AccessKey::new(patterns("publish"), patterns("subscribe"), may, created_ms)
+    // The checks and the warnings depend on all keys.
+    settings::require_current(node).await?;
+    let current = AccessKey::find(&node.meta(), name).filter(|it| !it.lacks_hash());
+    let hash = input::password_hash(call, current.and_then(|it| it.password_hash)).await?;
+    let (existing, now_ms) = (AccessKey::find(&node.meta(), name), node.wall_ms());
+    let mut key = AccessKey::new(patterns("publish"), patterns("subscribe"), may, now_ms)
         .with_config(patterns("readConfig"), patterns("writeConfig"));
-    let data_info_id = AccessKey::id(name);
-    let put = MetaCommand::Put {
-        version: meta::next_version(node, &data_info_id),
-        data_info_id,
-        value: key.value(),
-    };
-    let data = json!({
-        "accessKey": name, "secretKey": key.secret(root, name),
-        "readConfig": key.read_config, "writeConfig": key.write_config,
-    });
-    openness::apply(node, access, vec![put], Some(data)).await
+    if let Some(existing) = existing {
+        key = key.with_secrets_of(&existing);
+        if hash.is_some()
+            && hash != key.password_hash
+            && let Err(error) = key.rotate(hash, now_ms, now_ms)
+        {
+            return Ok(reply::refused(&error.to_string()));
+        }
+    } else if hash.is_some() {
+        key.password_hash = hash;
+    } else if centers::name(call)?.contains(':') {
+        return Ok(reply::refused("a key name must not contain a colon"));
+    }
+    store(node, call, access, name, key).await
 }
 
-/// `/api/access/remove?name=`: revokes a key.
-pub(crate) async fn remove(
+/// `/api/access/rotate?name=&untilMs=&forMs=`: gives a key another secret, or the `password` in the body.
+async fn rotate(
     node: &dyn AdminNode,
     call: &ApiCall,
     access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
-    let name = centers::name(call)?;
+    let name = input::name(call)?;
+    let hash = input::password_hash(call, None).await?;
+    settings::require_current(node).await?;
+    let (existing, now_ms) = (AccessKey::find(&node.meta(), name), node.wall_ms());
+    let Some(mut key) = existing else {
+        return Ok(reply::refused(&format!("unknown access key {name:?}")));
+    };
+    match key.rotate(hash, now_ms, input::until_ms(call, now_ms)?) {
+        Ok(()) => store(node, call, access, name, key).await,
+        Err(error) => Ok(reply::refused(&error.to_string())),
+    }
+}
+
+/// `/api/access/remove?name=`: revokes a key.
+async fn remove(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    access: &AccessPolicy,
+) -> Result<HttpResponse, ApiError> {
+    let name = input::name(call)?;
     // The warnings depend on all keys.
     settings::require_current(node).await?;
     if AccessKey::find(&node.meta(), name).is_none() {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::params::{self, Params};
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, CommonResponse, GenericResponse};
+use rollcall_core::auth::public_value;
 use rollcall_core::meta::address_lists::AddressList;
 use rollcall_core::meta::cluster_settings::is_record;
 use rollcall_core::meta::{Blacklist, MetaCommand, Switch, replicas_id};
@@ -269,7 +270,7 @@ pub(crate) fn provided(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespo
         group: &'a str,
         instance_id: &'a str,
         version: i64,
-        data: &'a str,
+        data: std::sync::Arc<str>,
     }
     let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
     let meta = node.meta();
@@ -279,7 +280,7 @@ pub(crate) fn provided(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespo
             group: id.group(),
             instance_id: id.instance_id(),
             version: provided.version,
-            data: provided.value.as_deref()?,
+            data: public_value(&id, provided.value.as_ref()?)?,
         })
     });
     Ok(reply::json(&GenericResponse {

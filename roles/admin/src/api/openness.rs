@@ -55,7 +55,8 @@ impl Restrictions {
         for (name, key) in &self.keys {
             // A key with another creation time has another secret, and so other holders.
             let earlier = before.keys.get(name);
-            let earlier = earlier.filter(|it| it.born_ms == key.born_ms || &**name == ANONYMOUS);
+            let earlier =
+                earlier.filter(|it| it.generation() == key.generation() || &**name == ANONYMOUS);
             let gains = gains(key, earlier, was_open && &**name != ANONYMOUS);
             warnings.extend(gains.into_iter().map(|gain| match gain {
                 Gain::Services(what) if &**name == ANONYMOUS => {
@@ -92,7 +93,8 @@ impl Restrictions {
             let Some(earlier) = before.keys.get(name) else {
                 continue;
             };
-            if earlier.born_ms != key.born_ms && &**name != ANONYMOUS {
+            let is_kept = key.secrets(0).any(|it| it.born_ms == earlier.born_ms);
+            if !is_kept && &**name != ANONYMOUS {
                 warnings.push(format!(
                     "the secret of key {name} has changed, so clients with the previous secret are refused"
                 ));

@@ -10,11 +10,13 @@ use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::{AccessPolicy, bearer, is_operator_certificate};
 use rollcall_base::http::browser::is_from_browser;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole};
+use rollcall_base::runtime::node_guard::PasswordDelay;
+use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, PasswordClaim, derive_secret};
 use rollcall_core::gateway::GuessTarget;
 use rollcall_core::meta::MetaState;
-use rollcall_core::model::names::RegistrationOwner;
-use rollcall_io::http::{OverTls, RequestHead, Urgency};
+use rollcall_core::protocol::nacos::credentials::is_issued_token;
+use rollcall_io::clock::Clock;
+use rollcall_io::http::{OverTls, Preparation, RequestHead, Urgency};
 use rollcall_io::tls::PeerCertificate;
 
 use super::config_rights::{ConfigRights, READ_DENIED, WRITE_DENIED};
@@ -189,7 +191,8 @@ fn authenticate(
     let checked = if head.extensions.get::<VerifiedSecret>().is_some() {
         Ok(identify(policy, given, meta_state).1)
     } else {
-        check_secret(policy, given, peer, meta_state)
+        let verified = check_secret(policy, given, peer, meta_state);
+        verified.map(|it| identify(policy, it?.reveal(), meta_state).1)
     };
     match checked {
         Ok(Some(grant)) => CredentialCheck::Valid(grant),
@@ -198,20 +201,61 @@ fn authenticate(
     }
 }
 
-/// Checks the admin token, or an access key given as `name:secret`. The error is how long the
-/// address must wait because of earlier wrong secrets.
+/// The claim of a credential that has the form `name:password`.
+fn password_claim(
+    policy: &AccessPolicy,
+    given: &str,
+    meta_state: &MetaState,
+) -> Option<PasswordClaim> {
+    let (name, password) = given.split_once(':').filter(|_| !policy.is_token(given))?;
+    let (key, root) = (
+        AccessKey::find(meta_state, name)?,
+        policy.root_secret.as_ref()?,
+    );
+    key.password_claim(root, name, password, Clock::now().wall_ms)
+}
+
+/// What a request must wait for before [`check_secret`].
+pub(crate) fn prepare(
+    policy: &AccessPolicy,
+    given: &str,
+    peer: SocketAddr,
+    meta_state: &MetaState,
+) -> Option<Preparation> {
+    let claim = password_claim(policy, given, meta_state);
+    policy.node_guard.prepare_passwords(claim, peer.ip(), 0)
+}
+
+/// Checks the admin token, or an access key given as `name:secret` or `name:password`. Returns a
+/// right credential, with the derived secret in place of a password. The error is how long the
+/// address must wait.
 pub(crate) fn check_secret(
     policy: &AccessPolicy,
     given: &str,
     peer: SocketAddr,
     meta_state: &MetaState,
-) -> Result<Option<AdminGrant>, Duration> {
+) -> Result<Option<MaskedString>, Duration> {
+    if let (Some(claim), Some(root)) = (
+        password_claim(policy, given, meta_state),
+        &policy.root_secret,
+    ) {
+        let name = &claim.principal.name;
+        let derived =
+            |born_ms| MaskedString::new(format!("{name}:{}", derive_secret(root, name, born_ms)));
+        return match policy.node_guard.check_password(&claim, peer.ip()) {
+            Ok(secret) => Ok(secret.map(derived)),
+            Err(PasswordDelay::Throttled(wait)) => Err(wait),
+            Err(PasswordDelay::Busy) => Err(Duration::from_secs(1)),
+        };
+    }
     let (target, grant) = identify(policy, given, meta_state);
-    match target {
+    let is_right = match target {
+        // A Nacos client that was redirected here is not guessing.
+        _ if grant.is_none() && is_issued_token(given) => Ok(false),
         GuessTarget::AdminToken => policy.check_token(given, peer, needs_key(policy, meta_state)),
         target => policy.judge(target, given, peer, grant.is_some()),
     }?;
-    Ok(grant)
+    Ok(is_right.then(|| MaskedString::new(given.to_owned())))
 }
 
 /// Returns the secret that a bearer token claims to be, and its grant if it is right.
@@ -228,12 +272,11 @@ fn identify(
     let (Some(key), Some(root)) = (AccessKey::find(meta_state, name), &policy.root_secret) else {
         return (GuessTarget::AdminToken, None);
     };
-    let is_right = MaskedString::new(key.secret(root, name)).matches(secret);
+    let is_right = key
+        .match_secret(root, name, secret, Clock::now().wall_ms)
+        .is_some();
     let grant = is_right.then(|| AuthMethod::Key(name.into()).with(key.power()));
-    (
-        GuessTarget::Key(RegistrationOwner::new(name, Some(key.born_ms))),
-        grant,
-    )
+    (GuessTarget::Key(key.principal(name).owner()), grant)
 }
 
 fn grant(

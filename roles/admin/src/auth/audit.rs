@@ -172,8 +172,8 @@ impl AuditEntry {
         request: &HttpRequest,
         params: &Params,
     ) -> Self {
-        // Masking would miss a configuration file that was sent as the whole body.
-        let text = if route.carries_configs() {
+        // Masking would miss a configuration file or a secret that was sent as the whole body.
+        let text = if route.carries_configs() || route.carries_secrets() {
             format_params(params)
         } else {
             format_request(request, params)

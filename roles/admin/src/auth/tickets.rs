@@ -6,7 +6,7 @@
 //! request with a ticket  ──► authorized as if it carried the secret
 //! ```
 //!
-//! A ticket is valid on all nodes of a cluster, becomes invalid when its secret changes, and does
+//! A ticket is valid on all nodes of a cluster, becomes invalid when its secret does, and does
 //! not reveal the secret.
 
 use std::time::Duration;
@@ -16,7 +16,7 @@ use hyper::{HeaderMap, Method};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use rollcall_base::config::MaskedString;
 use rollcall_base::http::access::{AccessPolicy, bearer};
-use rollcall_core::auth::AccessKey;
+use rollcall_core::auth::{AccessKey, derive_secret};
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::meta::MetaState;
 use rollcall_io::host::random_bytes;
@@ -65,10 +65,9 @@ impl Tickets {
         let key_name = match credential.split_once(':') {
             _ if is_same(access.token.as_ref(), credential) => TOKEN_KEY_NAME,
             Some((name, _))
-                if is_same(
-                    key_credential(name, access, meta_state).as_ref(),
-                    credential,
-                ) =>
+                if key_credentials(name, access, meta_state, now_ms)
+                    .iter()
+                    .any(|it| it.matches(credential)) =>
             {
                 name
             }
@@ -115,12 +114,13 @@ impl Tickets {
                 .ok()
                 .filter(|expires_ms| *expires_ms > now_ms)?;
             let key_name = percent_decode_str(key_name).decode_utf8().ok()?;
-            let credential = match &*key_name {
-                TOKEN_KEY_NAME => access.token.clone(),
-                name => key_credential(name, access, meta_state),
-            }?;
-            let expected = MaskedString::new(self.proof(credential.reveal(), expires_ms));
-            expected.matches(proof).then_some(credential)
+            let credentials = match &*key_name {
+                TOKEN_KEY_NAME => Vec::from_iter(access.token.clone()),
+                name => key_credentials(name, access, meta_state, now_ms),
+            };
+            credentials
+                .into_iter()
+                .find(|it| MaskedString::new(self.proof(it.reveal(), expires_ms)).matches(proof))
         })?;
         with_bearer(head, credential.reveal())
     }
@@ -132,15 +132,22 @@ impl Tickets {
     }
 }
 
-/// The `name:secret` credential of an access key.
-fn key_credential(
+/// The valid `name:secret` credentials of an access key.
+fn key_credentials(
     name: &str,
     access: &AccessPolicy,
     meta_state: &MetaState,
-) -> Option<MaskedString> {
-    let key = AccessKey::find(meta_state, name)?;
-    let secret = key.secret(access.root_secret.as_ref()?, name);
-    Some(MaskedString::new(format!("{name}:{secret}")))
+    now_ms: u64,
+) -> Vec<MaskedString> {
+    let (Some(key), Some(root)) = (AccessKey::find(meta_state, name), &access.root_secret) else {
+        return Vec::new();
+    };
+    let secrets = key
+        .secrets(now_ms)
+        .map(|it| derive_secret(root, name, it.born_ms));
+    secrets
+        .map(|secret| MaskedString::new(format!("{name}:{secret}")))
+        .collect()
 }
 
 /// A copy of the request with a secret that was already verified as its bearer token.

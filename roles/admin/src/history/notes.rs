@@ -13,7 +13,7 @@ use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_io::executor::rt;
 use rollcall_io::http::HttpResponse;
 
-use crate::endpoint::{AdminChange, ClientAction, Endpoint, PersistentChange};
+use crate::endpoint::{AdminChange, ClientAction, Endpoint, KeyAction, PersistentChange};
 use crate::gather::find_datum;
 use crate::node::AdminNode;
 use crate::peer_query::HistoryQuery;
@@ -43,7 +43,9 @@ fn removal_cause(endpoint: Endpoint) -> Option<Cause> {
         | AdminChange::ClientsVersioned(Stored::Disable | Stored::DisableBySide)
         | AdminChange::Blacklist
         | AdminChange::Restore => Some(Cause::Operator),
-        AdminChange::AddKey | AdminChange::RemoveKey => Some(Cause::Revoked),
+        AdminChange::Key(KeyAction::Add | KeyAction::Remove | KeyAction::Import) => {
+            Some(Cause::Revoked)
+        }
         _ => None,
     }
 }

@@ -7,7 +7,7 @@ use rollcall_core::meta::Switch;
 
 use super::{Route, change, get, vital};
 use crate::Role;
-use crate::endpoint::{AdminChange, ConfigAction, Endpoint, OverrideAction};
+use crate::endpoint::{AdminChange, ConfigAction, Endpoint, KeyAction, OverrideAction};
 
 const fn post(path: &'static str, what: AdminChange) -> Route {
     change(Method::POST, path, what)
@@ -17,7 +17,7 @@ const fn config(path: &'static str, action: ConfigAction) -> Route {
     post(path, AdminChange::Config(action))
 }
 
-const fn common(role: Role) -> [Route; 37] {
+const fn common(role: Role) -> [Route; 42] {
     [
         vital("/health/check", Produces::Json, Endpoint::Health(role)),
         vital("/livez", Produces::Anything, Endpoint::Alive),
@@ -45,8 +45,23 @@ const fn common(role: Role) -> [Route; 37] {
         ),
         post("/api/nacos/last-ref-time", AdminChange::TimeScale),
         get("/api/access", Produces::Json, Endpoint::Keys),
-        post("/api/access/add", AdminChange::AddKey),
-        post("/api/access/remove", AdminChange::RemoveKey),
+        post("/api/access/add", AdminChange::Key(KeyAction::Add)),
+        post("/api/access/remove", AdminChange::Key(KeyAction::Remove)),
+        post("/api/access/rotate", AdminChange::Key(KeyAction::Rotate)),
+        post("/api/access/import", AdminChange::Key(KeyAction::Import)),
+        get(
+            "/api/access/nacos-tokens",
+            Produces::Json,
+            Endpoint::NacosTokens,
+        ),
+        post(
+            "/api/access/nacos-tokens/accept",
+            AdminChange::Key(KeyAction::AcceptNacosTokens),
+        ),
+        post(
+            "/api/access/nacos-tokens/refuse",
+            AdminChange::Key(KeyAction::RefuseNacosTokens),
+        ),
         get("/api/instances", Produces::Json, Endpoint::Instances),
         get(
             "/api/instances/overrides",

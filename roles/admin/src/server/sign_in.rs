@@ -44,7 +44,11 @@ impl AdminServer {
     }
 
     /// `/console/sign-in` with the form fields `secret` and `next`.
-    pub(super) fn sign_in(&self, role: Role, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    pub(super) async fn sign_in(
+        &self,
+        role: Role,
+        call: &ApiCall,
+    ) -> Result<HttpResponse, ApiError> {
         let (head, peer) = (&call.request.head, call.request.peer);
         check_origin(head)?;
         let form = Params::from_form(&head.headers, &call.request.body)?;
@@ -57,10 +61,21 @@ impl AdminServer {
             Ok(console::sign_in_again(&context, &error))
         };
         let secret = form.value("secret").unwrap_or_default();
-        let checked = access::check_secret(&self.access, secret, peer, &self.node.meta());
-        if let Err(wait) = checked {
-            return retry(ApiError::TooManyAttempts { wait });
+        let preparation = access::prepare(&self.access, secret, peer, &self.node.meta());
+        if let Some(preparation) = preparation {
+            preparation.await;
         }
+        let checked = access::check_secret(&self.access, secret, peer, &self.node.meta());
+        let verified = match checked {
+            Ok(Some(verified)) => verified,
+            Ok(None) => {
+                return retry(ApiError::Unauthorized {
+                    why: INVALID_SECRET,
+                });
+            }
+            Err(wait) => return retry(ApiError::TooManyAttempts { wait }),
+        };
+        let secret = verified.reveal();
         let (now_ms, is_tls) = (self.node.wall_ms(), call.request.is_tls);
         let cookie = self
             .tickets

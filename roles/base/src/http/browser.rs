@@ -2,6 +2,7 @@
 
 use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT};
+use rollcall_io::http::RequestHead;
 
 /// Whether a browser sent the request.
 ///
@@ -10,10 +11,23 @@ use hyper::header::{HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT};
 /// loopback addresses.
 pub fn is_from_browser(headers: &HeaderMap) -> bool {
     let mut agents = headers.get_all(USER_AGENT).iter();
+    has_sign_of_page(headers) || agents.any(is_browser_agent)
+}
+
+/// Like [`is_from_browser`], but the user agent counts only for methods that a page can send without
+/// `Origin`. Some HTTP libraries claim to be a browser.
+pub fn may_be_from_page(head: &RequestHead) -> bool {
+    if head.method.is_safe() {
+        is_from_browser(&head.headers)
+    } else {
+        has_sign_of_page(&head.headers)
+    }
+}
+
+fn has_sign_of_page(headers: &HeaderMap) -> bool {
     headers.contains_key(ORIGIN)
         || headers.contains_key(REFERER)
         || headers.iter().any(is_fetch_metadata_of_browser)
-        || agents.any(is_browser_agent)
 }
 
 /// Node's `fetch` sends `Sec-Fetch-Mode` alone. A browser sends `Sec-Fetch-Site` with it.

@@ -2,23 +2,51 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use rollcall_core::auth::{PasswordClaim, PasswordMatch};
 use rollcall_core::gateway::{
     Attempt, ConnectionIdentity, Credential, EstablishedKeys, Guard, Principal, Protocol, Refusal,
     RefusalKind, RefusalLimiter, Throttle, Verdict,
 };
+use rollcall_core::protocol::nacos::credentials::is_nacos_token;
 use rollcall_io::clock::Clock;
+use rollcall_io::http::Preparation;
 
+use super::nacos_tokens;
+use super::passwords::{self, PasswordChecker};
 use crate::config::redaction::redact;
 
 /// The most characters of a refusal's message that are logged. It may quote the request.
 const LOGGED_CHARS_MAX: usize = 400;
 
+/// Why a password gets no verdict.
+#[derive(Clone, Copy, Debug)]
+pub enum PasswordDelay {
+    /// Its address must wait this long.
+    Throttled(Duration),
+    /// Too many others are ahead of it.
+    Busy,
+}
+
+impl From<PasswordDelay> for Refusal {
+    fn from(delay: PasswordDelay) -> Self {
+        match delay {
+            PasswordDelay::Throttled(wait) => Self::throttled(wait),
+            PasswordDelay::Busy => Self::new(
+                RefusalKind::Busy,
+                "too many logins are being checked; retry",
+            ),
+        }
+    }
+}
+
 /// The throttle of wrong secrets, and the counters and log limits of refusals.
 #[derive(Debug, Default)]
 pub struct NodeGuard {
     throttle: Mutex<Throttle>,
+    passwords: PasswordChecker,
     /// One for each protocol, so that a flood on one does not silence the others.
     limiters: [Mutex<RefusalLimiter>; Protocol::ALL.len()],
     counts: [[AtomicU64; RefusalKind::ALL.len()]; Protocol::ALL.len()],
@@ -30,6 +58,83 @@ impl NodeGuard {
         lock(&self.throttle).judge(Clock::monotonic(), address, attempt)
     }
 
+    /// Starts the thread that checks passwords. It inherits the CPUs of the calling thread.
+    pub fn start_password_thread(self: &Arc<Self>) -> std::io::Result<()> {
+        let guard = Arc::clone(self);
+        let work = move || {
+            guard.passwords.run(|address, attempt| {
+                guard.judge(address, attempt);
+            })
+        };
+        std::thread::Builder::new()
+            .name("passwords".to_owned())
+            .spawn(work)
+            .map(drop)
+    }
+
+    fn delay(&self, address: IpAddr, claim: &PasswordClaim) -> Duration {
+        lock(&self.throttle).delay(Clock::monotonic(), address, &claim.failure)
+    }
+
+    /// Returns what a request must wait for before [`Self::check_password`] can decide its claims.
+    /// `held_bytes` is its memory, as far as no other limit covers it.
+    pub fn prepare_passwords(
+        &self,
+        claims: impl IntoIterator<Item = PasswordClaim>,
+        address: IpAddr,
+        held_bytes: usize,
+    ) -> Option<Preparation> {
+        let unknown = claims.into_iter().filter(|claim| {
+            self.delay(address, claim).is_zero()
+                && matches!(self.passwords.find(claim), PasswordMatch::Unknown(_))
+        });
+        let jobs = unknown.filter_map(|claim| self.passwords.submit(claim, address, held_bytes));
+        let jobs: Vec<_> = jobs.collect();
+        (!jobs.is_empty()).then(|| passwords::wait_for(jobs))
+    }
+
+    /// Returns the time of the secret that a chosen password stands for, or `None` if it is wrong.
+    pub fn check_password(
+        &self,
+        claim: &PasswordClaim,
+        address: IpAddr,
+    ) -> Result<Option<u64>, PasswordDelay> {
+        let (attempt, born_ms) = match self.passwords.find(claim) {
+            PasswordMatch::Right(born_ms) => (claim.success(), Some(born_ms)),
+            PasswordMatch::Wrong => (claim.failure, None),
+            PasswordMatch::Unknown(_) => {
+                let wait = Some(self.delay(address, claim)).filter(|it| !it.is_zero());
+                return Err(wait.map_or(PasswordDelay::Busy, PasswordDelay::Throttled));
+            }
+        };
+        match self.judge(address, &attempt) {
+            Verdict::Wait(wait) => Err(PasswordDelay::Throttled(wait)),
+            Verdict::Right | Verdict::Wrong(_) => Ok(born_ms),
+        }
+    }
+
+    /// Checks a chosen password or a token of Nacos. Returns `None` for other credentials, which
+    /// rest on a derived secret.
+    fn check_underived(
+        &self,
+        guard: &Guard,
+        address: IpAddr,
+        credential: Credential<'_>,
+        now_ms: u64,
+    ) -> Option<Result<Option<Principal>, Refusal>> {
+        match credential {
+            Credential::Token(token) if is_nacos_token(token) => {
+                Some(Ok(nacos_tokens::verify(guard.keys(), token, now_ms)))
+            }
+            Credential::Password(name, given) => {
+                let claim = guard.keys().password_claim(name, given, now_ms)?;
+                let checked = self.check_password(&claim, address).map_err(Refusal::from);
+                Some(checked.map(|secret| secret.map(|_| claim.principal)))
+            }
+            _ => None,
+        }
+    }
+
     /// Checks the credential of one request. Returns `None` if it is wrong or has expired.
     pub fn authenticate(
         &self,
@@ -38,7 +143,11 @@ impl NodeGuard {
         address: IpAddr,
         credential: Credential<'_>,
     ) -> Result<Option<Principal>, Refusal> {
-        let Some(checked) = guard.verify(credential, Clock::now().wall_ms) else {
+        let now_ms = Clock::now().wall_ms;
+        if let Some(checked) = self.check_underived(guard, address, credential, now_ms) {
+            return checked;
+        }
+        let Some(checked) = guard.verify(credential, now_ms) else {
             return Ok(None);
         };
         if of_core.admits(address, &checked.attempt) {
@@ -66,6 +175,12 @@ impl NodeGuard {
         let now = Clock::now();
         if let Some(wait) = identity.wait(now.monotonic) {
             return Err(Refusal::throttled(wait));
+        }
+        if let Some(checked) = self.check_underived(guard, address, credential, now.wall_ms) {
+            if let Some(principal) = checked? {
+                identity.switch_to(principal);
+            }
+            return Ok(());
         }
         let Some(checked) = guard.verify(credential, now.wall_ms) else {
             return Ok(());
@@ -128,6 +243,6 @@ impl NodeGuard {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

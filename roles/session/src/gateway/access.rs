@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hyper::{Method, StatusCode};
-use rollcall_base::http::browser::is_from_browser;
 use rollcall_base::runtime::node_guard::NodeGuard;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
@@ -34,6 +33,7 @@ impl Gateway {
         head: &RequestHead,
         peer: SocketAddr,
         is_tls: bool,
+        is_browser: bool,
     ) -> Result<(), HttpError> {
         let forbidden = |reason: &str| Err(HttpError(StatusCode::FORBIDDEN, reason.to_owned()));
         if protocol == Protocol::V1
@@ -44,7 +44,7 @@ impl Gateway {
                 "TLS is required: the /v1 API needs it while [tls] bolt, nacos or http is \"require\"",
             );
         }
-        if !is_from_browser(&head.headers) {
+        if !is_browser {
             return Ok(());
         }
         // A web page must not publish on behalf of its visitor, or read through its own host name.

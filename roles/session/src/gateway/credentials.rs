@@ -4,19 +4,103 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rollcall_base::http::access::{bearer, is_operator_certificate};
-use rollcall_base::http::browser::is_from_browser;
+use rollcall_base::http::browser::may_be_from_page;
 use rollcall_core::auth::AdminRole;
 use rollcall_core::gateway::{Caller, Credential, Principal, Protocol, Refusal, RefusalKind};
+use rollcall_core::limits;
 use rollcall_core::protocol::nacos::Form;
 use rollcall_core::protocol::nacos::credentials::{OPEN_TOKEN, PresentedCredentials};
 use rollcall_io::clock::Clock;
-use rollcall_io::http::RequestHead;
+use rollcall_io::http::{Preparation, RequestHead};
 use rollcall_io::tls::PeerCertificate;
 
 use super::Gateway;
 use super::GrpcClient;
 
 impl Gateway {
+    /// Whether any key may have a chosen password.
+    pub(crate) fn has_passwords(&self) -> bool {
+        self.guard.borrow().keys().has_passwords()
+    }
+
+    /// The parameter `password`. Whitespace around it counts only for a chosen password.
+    pub(crate) fn form_password<'a>(&self, form: &'a Form) -> Option<&'a str> {
+        let (raw, trimmed) = (form.raw("password")?, form.value("password"));
+        let (guard, name) = (
+            self.guard.borrow(),
+            form.value("username").unwrap_or_default(),
+        );
+        let claim = || {
+            guard
+                .keys()
+                .password_claim(name, raw.trim_ascii(), Clock::now().wall_ms)
+        };
+        if trimmed != Some(raw) && claim().is_some() {
+            Some(raw)
+        } else {
+            trimmed
+        }
+    }
+
+    fn http_credentials(&self, head: &RequestHead, form: &Form) -> PresentedCredentials {
+        let header = |name: &str| head.headers.get(name)?.to_str().ok();
+        PresentedCredentials::find(|name| {
+            let parameter = match name {
+                "password" => self.form_password(form),
+                _ => form.value(name),
+            };
+            parameter.or_else(|| header(name))
+        })
+    }
+
+    /// What a request must wait for before [`Self::authenticate_http`] and [`Self::log_in`].
+    pub(crate) fn prepare_http(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+        form: &Form,
+    ) -> Option<Preparation> {
+        let presented = self
+            .has_passwords()
+            .then(|| self.http_credentials(head, form))?;
+        let pair = presented
+            .password
+            .as_ref()
+            .map(|(name, given)| (&**name, &**given));
+        let bearer = presented
+            .bearer
+            .as_deref()
+            .filter(|it| !self.access.is_token(it));
+        let pairs = pair
+            .into_iter()
+            .chain(bearer.and_then(|it| it.split_once(':')));
+        let (guard, now_ms) = (self.guard.borrow(), Clock::now().wall_ms);
+        let claims =
+            pairs.filter_map(|(name, given)| guard.keys().password_claim(name, given, now_ms));
+        self.node_guard().prepare_passwords(claims, peer.ip(), 0)
+    }
+
+    /// What a call of this size must wait for before [`Self::authenticate_call`].
+    pub(crate) fn prepare_call(
+        &self,
+        connection: &GrpcClient,
+        presented: &PresentedCredentials,
+        bytes: usize,
+    ) -> Option<Preparation> {
+        let (name, given) = presented.password.as_ref()?;
+        let (guard, identity) = (self.guard.borrow(), connection.identity.borrow());
+        if guard.is_authenticated_as(identity.principal(), Credential::Password(name, given)) {
+            return None;
+        }
+        let claim = guard
+            .keys()
+            .password_claim(name, given, Clock::now().wall_ms);
+        // The task of a small call takes more memory than its message.
+        let held_bytes = bytes.max(limits::NACOS_EARLY_CALL_BYTES_MAX);
+        self.node_guard()
+            .prepare_passwords(claim, connection.peer.ip(), held_bytes)
+    }
+
     /// Authenticates an HTTP request. The first valid credential counts: access token, user name and
     /// password, bearer secret, client certificate. A request with none is anonymous.
     pub(crate) fn authenticate_http(
@@ -31,9 +115,7 @@ impl Gateway {
             is_operator: is_operator || guard.admin_role(principal.as_ref()) >= AdminRole::Operate,
             ..Caller::new(principal, peer, protocol)
         };
-        let header = |name: &str| head.headers.get(name)?.to_str().ok();
-        let presented =
-            PresentedCredentials::find(|name| form.value(name).or_else(|| header(name)));
+        let presented = self.http_credentials(head, form);
         // The admin token is accepted only in its header, whatever form it has.
         let given = bearer(&head.headers);
         let given =
@@ -55,7 +137,7 @@ impl Gateway {
         };
         let certificate = head.extensions.get::<Arc<PeerCertificate>>();
         let is_trusted = given.is_none()
-            && !is_from_browser(&head.headers)
+            && !may_be_from_page(head)
             && (certificate.is_some_and(|it| is_operator_certificate(it))
                 || guard.is_open() && self.access.is_trusted(&head.headers, peer));
         let is_operator = has_token.map_err(Refusal::throttled)? || is_trusted;
@@ -73,7 +155,7 @@ impl Gateway {
             .authenticate(&self.guard.borrow(), established, peer.ip(), credential)
     }
 
-    /// Exchanges the name and the secret of a key for a token that expires.
+    /// Exchanges the name and the secret or password of a key for a token that expires.
     pub(crate) fn log_in(
         &self,
         peer: SocketAddr,
@@ -84,10 +166,14 @@ impl Gateway {
         if guard.is_open() {
             return Ok(OPEN_TOKEN.to_owned());
         }
-        let credential = Credential::Password(name, password);
-        let principal = self.authenticate(peer, credential)?;
-        let token =
-            principal.and_then(|_| guard.keys().log_in(name, password, Clock::now().wall_ms));
+        let (keys, now_ms) = (guard.keys(), Clock::now().wall_ms);
+        let token = if let Some(claim) = keys.password_claim(name, password, now_ms) {
+            let secret = self.node_guard().check_password(&claim, peer.ip())?;
+            secret.and_then(|born_ms| keys.issue_token(name, born_ms, now_ms))
+        } else {
+            let principal = self.authenticate(peer, Credential::Password(name, password))?;
+            principal.and_then(|_| keys.log_in(name, password, now_ms))
+        };
         let wrong = "unknown user or wrong password; use an access key name as the user and its secret as the password";
         token.ok_or_else(|| Refusal::new(RefusalKind::Denied, wrong))
     }

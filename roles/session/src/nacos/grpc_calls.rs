@@ -44,11 +44,17 @@ impl Nacos {
         };
         self.trace(client, &request);
         let stream = stream(request_id);
-        if is_admitted(client) || request == Call::ServerCheck {
+        let preparation = self
+            .gateway
+            .prepare_call(client, &credentials, message.len());
+        if is_admitted(client) && preparation.is_none() || request == Call::ServerCheck {
             return self.dispatch_call(stream, &credentials, request);
         }
         let (nacos, bytes) = (Rc::clone(self), message.len());
         start(async move {
+            if let Some(preparation) = preparation {
+                preparation.await;
+            }
             if await_admission(&stream.client, bytes).await {
                 nacos
                     .gateway

@@ -125,7 +125,7 @@ impl Nacos {
             .value(PRINCIPAL_PARAMETER)
             .map(|name| Principal {
                 name: name.into(),
-                generation: guard.keys().find(name).map(|key| key.born_ms),
+                generation: guard.keys().find(name).map(|key| key.generation()),
             });
         Caller::new(principal, request.peer, Protocol::NacosHttp)
     }

@@ -174,8 +174,8 @@ impl Nacos {
 
     /// Clients that have a user name and a password request a token first.
     fn log_in(&self, request: &RoutedRequest<'_>) -> Result<HttpResponse, Refusal> {
-        let [name, password] =
-            ["username", "password"].map(|it| request.form.value(it).unwrap_or_default());
+        let name = request.form.value("username").unwrap_or_default();
+        let password = self.gateway.form_password(request.form).unwrap_or_default();
         let token = self.gateway.log_in(request.caller.peer, name, password)?;
         let mut response = reply::json(&json!({
             "accessToken": token,

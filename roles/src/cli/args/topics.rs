@@ -301,6 +301,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         path: "rollcall access add-key",
         details: "A SERVICE is a dataId or `dataId#@#instanceId#@#group`, and an ENTRY is a dataId or `dataId#@#namespace#@#group`.\n\
                   In both, `*` matches any text. An existing key keeps its secret, and loses the permissions that you omit.\n\
+                  A different password replaces its secret at once; `rotate-key` allows an overlap.\n\
                   The first key locks out clients without a key, unless a key named `anonymous` admits them.\n\n\
                   Each admin role includes the previous one: `read` views clients and settings, `operate` changes switches,\n\
                   clients and rebalancing, and `administer` changes keys, nodes and data centers. Only `administer` includes\n\
@@ -311,6 +312,26 @@ pub(super) const TOPICS: &[HelpTopic] = &[
             "rollcall access add-key deploy --read-config 'orders*#@#prod' --write-config 'orders*#@#prod'",
             "rollcall access add-key dashboard --may read",
         ],
+    },
+    HelpTopic {
+        path: "rollcall access rotate-key",
+        details: "The previous secret and its tokens work until the overlap ends, in at most 30 days. Permissions,\n\
+                  registrations and open connections stay. After a leak, remove the key instead.",
+        examples: &[
+            "rollcall access rotate-key orders --overlap 24h",
+            "rollcall access rotate-key orders --overlap 7d --password-file password.txt",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall access accept-nacos-tokens",
+        details: "Running Nacos clients keep their token for up to five hours. The file holds the value of\n\
+                  `nacos.core.auth.plugin.nacos.token.secret.key`. The published default keys of Nacos are refused.",
+        examples: &["rollcall access accept-nacos-tokens --key-file nacos.key --until 6h"],
+    },
+    HelpTopic {
+        path: "rollcall access refuse-nacos-tokens",
+        details: "Connections that have authenticated with such a token stay open.",
+        examples: &["rollcall access refuse-nacos-tokens"],
     },
     HelpTopic {
         path: "rollcall access remove-key",

@@ -9,6 +9,7 @@ use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::Revocation;
 use rollcall_core::meta::MetaState;
 use rollcall_core::meta::centers::Center;
+use rollcall_core::meta::cluster_settings::nacos_tokens_id;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::session::Event;
 use rollcall_io::mesh::MeshAddress;
@@ -66,7 +67,7 @@ impl Worker {
         if stored.is_none_or(Center::is_center_id) {
             self.reload_centers();
         }
-        if stored.is_none_or(AccessKey::is_key_id) {
+        if stored.is_none_or(|id| AccessKey::is_key_id(id) || *id == nacos_tokens_id()) {
             self.reload_keys();
         }
         self.update_stored(|instances, meta| instances.on_stored_change(stored, meta));

@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 /// How the names of credentials end, in lower case and without punctuation.
-const NAME_ENDINGS: [&str; 16] = [
+const NAME_ENDINGS: [&str; 17] = [
     "password",
+    "passwordhash",
     "passwd",
     "pwd",
     "secret",

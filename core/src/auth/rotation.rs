@@ -1,0 +1,177 @@
+//! The secrets of one key: the current one, and those that a rotation keeps valid for a while.
+//!
+//! A chosen password stands for a derived secret that is never shown and that signs its tokens.
+//! A rotation changes `born_ms`, so a release that knows no other field refuses the replaced secret.
+
+use hmac::Mac;
+use serde::{Deserialize, Serialize};
+
+use super::{AccessKey, PasswordClaim, PasswordHash, derive_secret, keyed_mac};
+use crate::cluster::link::Secret;
+use crate::gateway::Principal;
+use crate::limits;
+
+/// One secret of a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeySecret {
+    /// The Unix milliseconds from which it is derived.
+    pub born_ms: u64,
+    /// It is valid before this time.
+    pub until_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    password_hash: Option<PasswordHash>,
+}
+
+/// The state of a key that was imported from Nacos.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ImportState {
+    /// Another import may update it.
+    Unchanged,
+    /// An operator has changed it since.
+    Changed,
+}
+
+/// A rotation would keep too many secrets valid.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "{} previous secrets of this key are still valid; wait until one ends, or rotate without an overlap",
+    limits::PREVIOUS_SECRETS_MAX
+)]
+pub struct TooManySecrets;
+
+impl AccessKey {
+    /// The key's creation time, which tells it from another key of its name. A rotation keeps it.
+    pub fn generation(&self) -> u64 {
+        self.created_ms.unwrap_or(self.born_ms)
+    }
+
+    /// The holder of this key.
+    pub fn principal(&self, name: &str) -> Principal {
+        Principal {
+            name: name.into(),
+            generation: Some(self.generation()),
+        }
+    }
+
+    /// Whether it has no password and was never rotated, so that every release understands it.
+    pub fn is_plain(&self) -> bool {
+        self.password_hash.is_none() && self.created_ms.is_none()
+    }
+
+    /// The valid secrets, the newest first.
+    pub fn secrets(&self, now_ms: u64) -> impl Iterator<Item = KeySecret> {
+        let current = KeySecret {
+            born_ms: self.born_ms,
+            until_ms: u64::MAX,
+            password_hash: self.password_hash.clone(),
+        };
+        let previous = self.previous.iter().filter(move |it| now_ms < it.until_ms);
+        std::iter::once(current).chain(previous.cloned())
+    }
+
+    /// When the last previous secret ends, if one is valid.
+    pub fn overlap_until_ms(&self, now_ms: u64) -> Option<u64> {
+        self.secrets(now_ms).skip(1).map(|it| it.until_ms).max()
+    }
+
+    /// Whether the password that came from Nacos is valid.
+    pub fn has_imported_secret(&self, now_ms: u64) -> bool {
+        self.imported.is_some()
+            && self
+                .secrets(now_ms)
+                .any(|it| it.born_ms == self.generation())
+    }
+
+    /// Returns the time of the valid derived secret that `given` is.
+    pub fn match_secret(&self, root: &Secret, name: &str, given: &str, now_ms: u64) -> Option<u64> {
+        // Compare MACs keyed with each secret, so that the comparison takes constant time.
+        let proof = keyed_mac(given).finalize().into_bytes();
+        let mut times = self.secrets(now_ms).map(|it| it.born_ms);
+        times.find(|&it| {
+            keyed_mac(&derive_secret(root, name, it))
+                .verify_slice(&proof)
+                .is_ok()
+        })
+    }
+
+    /// Returns a claim if the key has a valid password, and `given` is none of its derived secrets.
+    pub fn password_claim(
+        &self,
+        root: &Secret,
+        name: &str,
+        given: &str,
+        now_ms: u64,
+    ) -> Option<PasswordClaim> {
+        let hashes = self
+            .secrets(now_ms)
+            .filter_map(|it| Some((it.born_ms, it.password_hash?)));
+        let hashes: Vec<_> = hashes.collect();
+        (!hashes.is_empty() && self.match_secret(root, name, given, now_ms).is_none())
+            .then(|| PasswordClaim::new(self.principal(name), given, hashes))
+    }
+
+    /// Replaces the secret. No previous one is valid from `until_ms` on.
+    pub fn rotate(
+        &mut self,
+        password_hash: Option<PasswordHash>,
+        now_ms: u64,
+        until_ms: u64,
+    ) -> Result<(), TooManySecrets> {
+        let previous = self.secrets(now_ms).map(|it| KeySecret {
+            until_ms: it.until_ms.min(until_ms),
+            ..it
+        });
+        let previous: Vec<_> = previous.filter(|it| now_ms < it.until_ms).collect();
+        if previous.len() > limits::PREVIOUS_SECRETS_MAX {
+            return Err(TooManySecrets);
+        }
+        self.previous = previous;
+        self.created_ms = Some(self.generation());
+        self.born_ms = now_ms.max(self.born_ms.saturating_add(1));
+        self.password_hash = password_hash;
+        Ok(())
+    }
+
+    /// These permissions, with the identity and the secrets of `existing`.
+    #[must_use]
+    pub fn with_secrets_of(self, existing: &Self) -> Self {
+        Self {
+            born_ms: existing.born_ms,
+            created_ms: existing.created_ms,
+            password_hash: existing.password_hash.clone(),
+            previous: existing.previous.clone(),
+            imported: existing.imported,
+            ..self
+        }
+    }
+
+    fn hashes_mut(&mut self) -> impl Iterator<Item = (u64, &mut PasswordHash)> {
+        let previous = self
+            .previous
+            .iter_mut()
+            .map(|it| (it.born_ms, &mut it.password_hash));
+        let all = previous.chain([(self.born_ms, &mut self.password_hash)]);
+        all.filter_map(|(born_ms, hash)| Some((born_ms, hash.as_mut()?)))
+    }
+
+    pub(super) fn hide_hashes(&mut self) {
+        self.hashes_mut()
+            .for_each(|(_, hash)| *hash = PasswordHash::hidden());
+    }
+
+    /// Whether it had a password whose hash is missing, as in a backup by a reader.
+    pub fn lacks_hash(&self) -> bool {
+        self.password_hash.as_ref().is_some_and(|it| !it.is_valid())
+    }
+
+    /// Takes missing hashes from the same secrets of `existing`.
+    pub fn fill_hashes(&mut self, existing: &Self) {
+        for (born_ms, hash) in self.hashes_mut().filter(|(_, hash)| !hash.is_valid()) {
+            let same = existing.secrets(0).find(|it| it.born_ms == born_ms);
+            if let Some(known) = same.and_then(|it| it.password_hash) {
+                *hash = known;
+            }
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! Reads the names, secrets and times of requests that change keys. No error quotes a secret.
+
+use rollcall_base::http::params::Params;
+use rollcall_base::http::reply::ApiError;
+use rollcall_base::runtime::passwords::{hash_password, matches_hash};
+use rollcall_core::auth::PasswordHash;
+use rollcall_core::limits;
+use rollcall_io::executor::rt;
+use serde_json::Value;
+
+use crate::api::ApiCall;
+
+pub(super) fn invalid(name: &'static str, why: impl Into<String>) -> ApiError {
+    ApiError::Parameter {
+        name,
+        why: why.into(),
+    }
+}
+
+/// Accepts what Nacos accepts as a user name, as far as a request parameter can carry it.
+pub(super) fn user_name(name: &str) -> Result<&str, ApiError> {
+    let limit = limits::NAME_BYTES_MAX;
+    if name.is_empty()
+        || name.trim() != name
+        || name.len() > limit
+        || name.contains(char::is_control)
+    {
+        return Err(invalid(
+            "name",
+            format!(
+                "must have 1 to {limit} bytes, no control character, and no whitespace at either end"
+            ),
+        ));
+    }
+    Ok(name)
+}
+
+/// The name of a key that exists or gets a password.
+pub(super) fn name(call: &ApiCall) -> Result<&str, ApiError> {
+    user_name(
+        call.params
+            .raw("name")
+            .ok_or(ApiError::missing("name"))?
+            .trim(),
+    )
+}
+
+/// A field of a JSON body or a form.
+pub(super) fn secret(call: &ApiCall, field: &'static str) -> Result<Option<String>, ApiError> {
+    if call.params.raw(field).is_some() {
+        return Err(invalid(
+            field,
+            "must be in the body, because proxies log URLs",
+        ));
+    }
+    let body = &call.request.body[..];
+    if body.is_empty() {
+        return Ok(None);
+    }
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return Ok(Params::from_form(call.headers(), body)?
+            .raw(field)
+            .map(str::to_owned));
+    }
+    let json = serde_json::from_slice::<Value>(body);
+    let json = json.map_err(|error| ApiError::Body {
+        why: format!("is not JSON: {error}"),
+    })?;
+    let text = |it: &Value| {
+        it.as_str()
+            .map(str::to_owned)
+            .ok_or_else(|| invalid(field, "must be a string"))
+    };
+    json.get(field).map(text).transpose()
+}
+
+/// The hash of the request's password. It is `current` if that matches.
+pub(super) async fn password_hash(
+    call: &ApiCall,
+    current: Option<PasswordHash>,
+) -> Result<Option<PasswordHash>, ApiError> {
+    let Some(password) = secret(call, "password")? else {
+        return Ok(None);
+    };
+    let limit = limits::PASSWORD_BYTES_MAX;
+    if password.trim().is_empty() || password.len() > limit || password.contains(char::is_control) {
+        return Err(invalid(
+            "password",
+            format!("must be one line of 1 to {limit} bytes"),
+        ));
+    }
+    let hashed = rt::on_thread(move || {
+        let current = current.filter(|it| matches_hash(password.as_bytes(), it));
+        current.or_else(|| hash_password(&password))
+    });
+    hashed
+        .await
+        .flatten()
+        .map(Some)
+        .ok_or_else(|| ApiError::Unavailable {
+            why: "cannot start a thread to hash the password; retry".to_owned(),
+        })
+}
+
+/// The end of a period, given as `untilMs` or as `forMs` from now.
+pub(super) fn until_ms(call: &ApiCall, now_ms: u64) -> Result<u64, ApiError> {
+    let (name, origin_ms) = match call.params.value("forMs") {
+        Some(_) => ("forMs", now_ms),
+        None => ("untilMs", 0),
+    };
+    let given = call.params.required(name)?.parse::<u64>();
+    let until_ms = given
+        .map_err(|_| invalid(name, "must be a number of milliseconds"))?
+        .saturating_add(origin_ms);
+    let days = limits::OVERLAP_DAYS_MAX;
+    if !(now_ms..=now_ms + days * 86_400_000).contains(&until_ms) {
+        return Err(ApiError::Invalid {
+            why: format!("the time must be in the next {days} days"),
+        });
+    }
+    Ok(until_ms)
+}

@@ -1,0 +1,130 @@
+//! Takes over the users of Nacos, and for a while its tokens.
+
+use rollcall_base::http::access::AccessPolicy;
+use rollcall_base::http::params;
+use rollcall_base::http::reply::{self, ApiError};
+use rollcall_base::http::time::utc;
+use rollcall_core::auth::{AccessKey, AdminRole, ImportState, NacosTokens, PasswordHash, Pattern};
+use rollcall_core::limits;
+use rollcall_core::meta::MetaCommand;
+use rollcall_core::meta::cluster_settings::nacos_tokens_id;
+use rollcall_io::http::HttpResponse;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{input, obstacle, older_node, put};
+use crate::api::{ApiCall, meta, openness};
+use crate::auth::audit::with_detail;
+use crate::node::AdminNode;
+use crate::settings;
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+struct ImportedUser {
+    name: String,
+    password_hash: String,
+    publish: Vec<Pattern>,
+    subscribe: Vec<Pattern>,
+    read_config: Vec<Pattern>,
+    write_config: Vec<Pattern>,
+    may: AdminRole,
+}
+
+/// `POST /api/access/import?anyway=&dryRun=`: creates or updates the key of a Nacos user. As in
+/// Nacos, tokens outlive a change of the hash.
+pub(super) async fn import(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    access: &AccessPolicy,
+) -> Result<HttpResponse, ApiError> {
+    let body = params::json_body(call.headers(), &call.request.body)?;
+    let user: ImportedUser = serde_json::from_value(body).map_err(|_| ApiError::Body {
+        why: "must have name and passwordHash, and may have the role may and the lists publish, subscribe, readConfig and writeConfig".to_owned(),
+    })?;
+    let name = input::user_name(&user.name)?;
+    let hash = PasswordHash::parse(&user.password_hash).ok_or_else(|| {
+        let (lowest, highest) = limits::PASSWORD_COSTS.into_inner();
+        input::invalid(
+            "passwordHash",
+            format!("must be a bcrypt hash with a cost from {lowest} to {highest}"),
+        )
+    })?;
+    let is_dry_run = call.params.boolean("dryRun")?.unwrap_or_default();
+    settings::require_current(node).await?;
+    let existing = AccessKey::find(&node.meta(), name);
+    let mut key = AccessKey::new(user.publish, user.subscribe, user.may, node.wall_ms())
+        .with_config(user.read_config, user.write_config);
+    key.imported = Some(ImportState::Unchanged);
+    if let Some(existing) = &existing {
+        key = key.with_secrets_of(existing);
+    }
+    key.password_hash = Some(hash);
+    let (outcome, is_change) = match existing {
+        None => ("created", true),
+        Some(it) if it == key => ("unchanged", false),
+        Some(it) if it.imported == Some(ImportState::Unchanged) => ("updated", true),
+        Some(_) => ("kept", false),
+    };
+    if is_change && let Some(why) = obstacle(node, call, access, name, &key).await? {
+        return Ok(with_detail(reply::refused(&why), format!("name={name:?}")));
+    }
+    let commands = Vec::from_iter((is_change && !is_dry_run).then(|| put(node, name, &key)));
+    let data = json!({"accessKey": name, "outcome": outcome});
+    let response = openness::apply(node, access, commands, Some(data)).await?;
+    Ok(with_detail(
+        response,
+        format!("name={name:?} outcome={outcome}"),
+    ))
+}
+
+/// `GET /api/access/nacos-tokens`.
+pub(crate) fn show_tokens(node: &dyn AdminNode) -> HttpResponse {
+    let until_ms = NacosTokens::find(&node.meta()).map(|it| it.until_ms);
+    let is_accepted = until_ms.is_some_and(|it| node.wall_ms() < it);
+    reply::json(&json!({"accepted": is_accepted, "untilMs": until_ms}))
+}
+
+/// `POST /api/access/nacos-tokens/accept?untilMs=&forMs=` with `secretKey` in the body.
+pub(super) async fn accept_tokens(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    access: &AccessPolicy,
+) -> Result<HttpResponse, ApiError> {
+    let text = input::secret(call, "secretKey")?.ok_or(ApiError::missing("secretKey"))?;
+    let until_ms = input::until_ms(call, node.wall_ms())?;
+    let tokens = NacosTokens::new(&text, until_ms);
+    let tokens = tokens.map_err(|error| ApiError::Invalid {
+        why: error.to_string(),
+    })?;
+    settings::require_current(node).await?;
+    if let Some(why) = older_node(node) {
+        return Ok(reply::refused(&why));
+    }
+    let data_info_id = nacos_tokens_id();
+    let put = MetaCommand::Put {
+        version: meta::next_version(node, &data_info_id),
+        data_info_id,
+        value: tokens.value(),
+    };
+    let effect = format!(
+        "access is widened: until {}, anyone who has the signing key of Nacos can act as any imported user",
+        utc(until_ms)
+    );
+    let data = json!({"untilMs": until_ms});
+    openness::apply_with_effects(node, access, vec![put], Some(data), vec![effect]).await
+}
+
+/// `POST /api/access/nacos-tokens/refuse`: removes the signing key.
+pub(super) async fn refuse_tokens(node: &dyn AdminNode) -> Result<HttpResponse, ApiError> {
+    settings::require_current(node).await?;
+    let data_info_id = nacos_tokens_id();
+    let version = meta::next_version(node, &data_info_id);
+    meta::apply(
+        node,
+        MetaCommand::Remove {
+            data_info_id,
+            version,
+        },
+    )
+    .await
+}

@@ -1,0 +1,143 @@
+//! The `rollcall access` commands that send a secret. They read it from a file, so that it appears
+//! in no process list.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use rollcall_base::config::units;
+use rollcall_base::http::time::{parse_time, utc};
+use rollcall_core::encoding::saved_text;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::cli::admin_commands::{add_key_path, escaped};
+use crate::cli::args::KeyPermissions;
+use crate::cli::client::CommandClient;
+use crate::cli::error::Error;
+use crate::cli::output::Output;
+
+/// More than any password or signing key, so the node refuses what is cut off here.
+const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// The end of a period. The node's clock measures a duration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeriodEnd {
+    /// This many milliseconds from now.
+    AfterMs(u128),
+    /// This Unix time.
+    AtMs(u64),
+}
+
+impl PeriodEnd {
+    /// Parses a duration or a date.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        let duration = units::seconds(text).map(|it| Self::AfterMs(it.as_millis()));
+        let end = duration.or_else(|_| parse_time(text, 0).map(Self::AtMs));
+        end.map_err(|_| "must be a duration such as 6h, or a time such as 2030-01-31T18:00:00Z")
+    }
+
+    fn parameter(self) -> String {
+        match self {
+            Self::AfterMs(ms) => format!("forMs={ms}"),
+            Self::AtMs(ms) => format!("untilMs={ms}"),
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RotatedKey {
+    secret_key: Option<String>,
+    overlap_until_ms: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AcceptedTokens {
+    until_ms: u64,
+}
+
+impl CommandClient {
+    /// Adds an access key whose password is in a file, or gives it that password.
+    pub fn add_key_with_password(
+        &self,
+        name: &str,
+        permissions: &KeyPermissions,
+        anyway: bool,
+        file: &Path,
+    ) -> Result<Output, Error> {
+        let body = secret_body("password", file)?;
+        let added = self.post_for_data(&add_key_path(name, permissions, anyway), &body)?;
+        if added.is_none_or(|it| it["hasPassword"] != true) {
+            let why = "this node's release stored the key without the password; repeat the command when all nodes are upgraded";
+            return Err(self.unexpected(why).into());
+        }
+        Ok(Output::lines(key_lines(name, None)))
+    }
+
+    /// Gives a key another secret, or the password in a file.
+    pub fn rotate_key(
+        &self,
+        name: &str,
+        overlap: PeriodEnd,
+        file: Option<&Path>,
+    ) -> Result<Output, Error> {
+        let body = file.map(|it| secret_body("password", it)).transpose()?;
+        let path = format!(
+            "/api/access/rotate?name={}&{}",
+            escaped(name),
+            overlap.parameter()
+        );
+        let rotated: RotatedKey =
+            self.data(self.post_for_data(&path, &body.unwrap_or_default())?)?;
+        let overlap = match rotated.overlap_until_ms {
+            Some(ms) => format!("overlap     until {}", utc(ms)),
+            None => "overlap     none".to_owned(),
+        };
+        let [name, secret] = key_lines(name, rotated.secret_key);
+        Ok(Output::lines([name, overlap, secret]))
+    }
+
+    /// Makes all nodes accept the tokens that Nacos signed with the key in a file.
+    pub fn accept_nacos_tokens(&self, file: &Path, until: PeriodEnd) -> Result<Output, Error> {
+        let path = format!("/api/access/nacos-tokens/accept?{}", until.parameter());
+        let accepted: AcceptedTokens =
+            self.data(self.post_for_data(&path, &secret_body("secretKey", file)?)?)?;
+        Ok(Output::line(format!(
+            "Nacos tokens of imported users are accepted until {}",
+            utc(accepted.until_ms)
+        )))
+    }
+
+    /// Removes the signing key of Nacos.
+    pub fn refuse_nacos_tokens(&self) -> Result<Output, Error> {
+        self.post_for_data("/api/access/nacos-tokens/refuse", "")?;
+        Ok(Output::line("Nacos tokens are refused"))
+    }
+}
+
+/// Describes a key. One without a secret has a password.
+pub(super) fn key_lines(name: &str, secret: Option<String>) -> [String; 2] {
+    let secret = secret.map_or_else(
+        || "password    set".to_owned(),
+        |it| format!("secret key  {it}"),
+    );
+    [format!("access key  {name}"), secret]
+}
+
+/// A JSON object with the text of a file, or of standard input for `-`, without its line end.
+fn secret_body(field: &str, path: &Path) -> Result<String, Error> {
+    let mut bytes = Vec::new();
+    let read = if path == Path::new("-") {
+        std::io::stdin()
+            .take(SECRET_FILE_BYTES_MAX)
+            .read_to_end(&mut bytes)
+    } else {
+        File::open(path).and_then(|it| it.take(SECRET_FILE_BYTES_MAX).read_to_end(&mut bytes))
+    };
+    read.map_err(|error| Error::input(format!("cannot read {}: {error}", path.display())))?;
+    let text = saved_text::decode(bytes)
+        .map_err(|why| Error::input(format!("{} {why}", path.display())))?;
+    Ok(json!({ field: text.trim_end_matches(['\r', '\n']) }).to_string())
+}
