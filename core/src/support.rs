@@ -4,3 +4,4 @@ pub mod address_key;
 pub mod budget;
 pub mod sets;
 pub mod tables;
+pub mod transfer_memory;

@@ -13,11 +13,14 @@ pub(crate) mod tests;
 
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
+use rollcall_core::support::transfer_memory::{TransferKind, TransferMemory, TransferReservation};
 
+use crate::clock::Clock;
 use crate::executor::{WakeHandle, rt};
 
 use ledger::BufferLedger;
@@ -46,6 +49,22 @@ impl BufferBudget {
             budget.partial.borrow_mut().limit = self.partial;
             budget.event_loop.replace(event_loop);
         });
+    }
+}
+
+/// Waits for the memory of a transfer that is too large for the budget of one executor. Returns `None` on timeout.
+pub async fn reserve_transfer(
+    memory: &Arc<TransferMemory>,
+    kind: TransferKind,
+    bytes: usize,
+) -> Option<TransferReservation> {
+    let until = Clock::monotonic() + limits::TRANSFER_MEMORY_WAIT;
+    loop {
+        let reserved = memory.try_reserve(kind, bytes);
+        if reserved.is_some() || Clock::monotonic() >= until {
+            return reserved;
+        }
+        rt::sleep(limits::TRANSFER_RETRY_INTERVAL).await;
     }
 }
 

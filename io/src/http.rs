@@ -13,6 +13,7 @@ mod deferred;
 mod exchange;
 mod handoff;
 mod head;
+mod long_target;
 mod permits;
 mod refusal;
 mod streaming;
@@ -23,10 +24,12 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use bytes::Bytes;
+use rollcall_core::support::transfer_memory::TransferMemory;
 
 use crate::executor::rt::{sleep, spawn};
 use crate::runtime;
@@ -39,6 +42,7 @@ pub use capacity::{HttpCapacity, HttpLimits};
 pub use handoff::HandoffChannel;
 pub use head::http_date;
 pub use hyper::http::request::Parts as RequestHead;
+pub use long_target::LongQuery;
 pub use refusal::HttpRefusal;
 
 /// An HTTP response.
@@ -79,9 +83,19 @@ pub trait HttpService: 'static {
     ) -> Result<Admitted<Self::Context>, Box<HttpResponse>>;
 
     /// The longest body of this admitted request, if it is not `HttpLimits::body_bytes`. It must fit
-    /// in `HttpLimits::partial_bytes`.
+    /// in `HttpLimits::partial_bytes`, unless there is a [`Self::transfer_memory`].
     fn body_bytes_max(&self, _head: &RequestHead) -> Option<usize> {
         None
+    }
+
+    /// The memory for bodies above `HttpLimits::body_bytes`.
+    fn transfer_memory(&self) -> Option<&Arc<TransferMemory>> {
+        None
+    }
+
+    /// Whether this request may have a [`LongQuery`].
+    fn takes_long_query(&self, _head: &RequestHead) -> bool {
+        false
     }
 
     /// Responds to an admitted request.

@@ -42,6 +42,7 @@ use rollcall_core::model::names::{Name, NodeCore, NodeId};
 use rollcall_core::session::{Pacing, SessionIdentity, SessionOptions};
 use rollcall_core::support::budget::MemoryBudget;
 use rollcall_core::support::tables::Seed;
+use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_io::executor::{self, CoreAssignment, RunningCore, WakeHandle, Wakeup, rt};
 use rollcall_io::file::DataDirectory;
 use rollcall_io::host::{memory_bytes, random};
@@ -369,6 +370,7 @@ impl CorePlan {
         let cores = u16::try_from(ports.clients.len()).expect("the core count fits in u16");
         let configs = Arc::new(persisted.admin_state.configs().clone());
         let memory = MemoryShares::new(config, memory_bytes(), usize::from(cores));
+        let session_options = session_options(config, memory);
         Self {
             cores,
             node: control::STANDALONE_NODE,
@@ -396,6 +398,7 @@ impl CorePlan {
                 config_feeds: (0..cores)
                     .map(|_| Arc::new(ConfigFeed::new(Arc::clone(&configs))))
                     .collect(),
+                transfer_memory: TransferMemory::new(&session_options.memory),
                 traced_clients: config.nacos.traced.0.clone().into(),
                 context_path: config.nacos.context_path.clone(),
                 check_names: config.nacos.check_names,
@@ -406,7 +409,7 @@ impl CorePlan {
                 access: AccessPolicy::from_config(config).with_root(persisted.root),
             },
             setup: EngineSetup {
-                session_options: session_options(config, memory),
+                session_options,
                 journals: persisted.journals,
                 return_grace: config.data.return_grace,
                 protect: config.data.protect,

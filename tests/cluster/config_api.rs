@@ -1,6 +1,9 @@
 //! The Nacos configuration API: reads, writes and lists on every path. `listeners.rs` has the changes.
 
+mod archives;
+mod history;
 mod listeners;
+mod stock;
 
 use rollcall_core::limits;
 use rollcall_tests::config::{self, GROUP, V1, encode};
@@ -163,16 +166,16 @@ fn compare_and_set_creates_an_entry_or_replaces_the_expected_content() {
 }
 
 #[test]
-fn content_of_any_kind_and_size_comes_back_byte_for_byte() {
+fn content_of_any_kind_comes_back_byte_for_byte() {
     let mut api = Api::start(Options::cores(1));
     // A control character takes three bytes in a form, and six in JSON.
-    let largest = "\u{1}".repeat(limits::CONFIG_CONTENT_BYTES_MAX);
+    let escaped = "\u{1}".repeat(limits::CONFIG_OLDER_CONTENT_BYTES_MAX);
     let unusual = " a=%41+b&c\r\n\t\"\\\0é你😀\u{2028} \n";
 
     for (data_id, path, content) in [
         ("v1", V1, unusual),
         ("v2", V2, "None"),
-        ("v3", V3_ADMIN, &largest),
+        ("v3", V3_ADMIN, &escaped),
     ] {
         let reply = api.send(
             "POST",
@@ -187,15 +190,15 @@ fn content_of_any_kind_and_size_comes_back_byte_for_byte() {
             "{path}"
         );
     }
-    config::publish(&api.node, "v1", &largest);
-    let response = api.call("ConfigPublishRequest", "grpc", json!({"content": largest}));
+    config::publish(&api.node, "v1", &escaped);
+    let response = api.call("ConfigPublishRequest", "grpc", json!({"content": escaped}));
     assert_eq!(response["resultCode"], 200, "{response}");
-    assert!(api.get(V1, "grpc").body == largest);
+    assert!(api.get(V1, "grpc").body == escaped);
 
     let too_large = "x".repeat(limits::CONFIG_CONTENT_BYTES_MAX + 1);
     let reply = api.send("POST", V1, "v1", "", &format!("content={too_large}"));
     assert!(
-        reply.status == 413 && reply.body.contains("limit is 1048576"),
+        reply.status == 413 && reply.body.contains("limit is 8388608"),
         "{}",
         reply.body
     );
@@ -300,17 +303,7 @@ fn assert_unsupported_features_are_refused(api: &mut Api) {
         ),
         ("DELETE", V1, "a", "", "beta=true", "beta releases"),
         ("DELETE", V2, "a", "", "tag=blue", "tags"),
-        ("POST", V3_ADMIN, "a", "", "configTags=blue", "tags"),
-        ("POST", V1, "a", "", "encryptedDataKey=k", "encryption"),
-        ("POST", V1, "cipher-a", "", "", "encryption"),
-        (
-            "GET",
-            "/nacos/v1/cs/history",
-            "a",
-            "",
-            "",
-            "version history",
-        ),
+        ("POST", V1, "a", "", "clone=true", "clone"),
         ("POST", V1, "a", "", "hunter4%", "percent escape"),
     ] {
         let reply = api.send(

@@ -3,6 +3,7 @@
 mod access;
 mod catalog;
 mod cluster;
+mod console;
 mod namespaces;
 mod operations;
 mod reference;

@@ -91,3 +91,33 @@ impl LongPoll {
         (head[9..12].parse().expect("a status"), body.to_owned())
     }
 }
+
+/// Downloads a zip file. `query` selects its format and its entries.
+pub fn export(server: SocketAddr, query: &str, headers: &str) -> Vec<u8> {
+    // HTTP/1.0 has no chunks.
+    let request = format!("GET {V1}?{query} HTTP/1.0\r\nHost: {server}\r\n{headers}\r\n");
+    let mut bytes = Vec::new();
+    http::begin(server, request.as_bytes())
+        .read_to_end(&mut bytes)
+        .expect("a response");
+    assert!(
+        bytes.starts_with(b"HTTP/1.0 200"),
+        "{}",
+        String::from_utf8_lossy(&bytes)
+    );
+    let end = bytes.windows(4).position(|it| it == b"\r\n\r\n");
+    bytes.split_off(end.expect("a head") + 4)
+}
+
+/// Uploads a zip file.
+pub fn import(server: SocketAddr, query: &str, headers: &str, zip: &[u8]) -> Reply {
+    let part = b"--cut\r\nContent-Disposition: form-data; name=file; filename=a.zip\r\n\r\n";
+    let body = [part, zip, b"\r\n--cut--\r\n"].concat();
+    let head = format!(
+        "POST {V1}?import=true&{query} HTTP/1.1\r\nHost: {server}\r\nConnection: close\r\n{headers}\
+         Content-Type: multipart/form-data; boundary=cut\r\nContent-Length: {}\r\n\r\n",
+        body.len()
+    );
+    let stream = http::begin(server, &[head.as_bytes(), &body].concat());
+    http::read_reply(stream, crate::WAIT_TIMEOUT).expect("a response")
+}

@@ -146,7 +146,8 @@ pub fn try_exchange(server: SocketAddr, request: &str) -> Option<Reply> {
     read_reply(begin(server, request.as_bytes()), WAIT_TIMEOUT)
 }
 
-fn read_reply(mut stream: TcpStream, timeout: Duration) -> Option<Reply> {
+/// Reads a response until the server closes the connection.
+pub(crate) fn read_reply(mut stream: TcpStream, timeout: Duration) -> Option<Reply> {
     let mut bytes = Vec::new();
     stream.set_read_timeout(Some(timeout)).expect("a socket");
     // A server that rejects a partly read request resets the connection. A response received before

@@ -1,6 +1,7 @@
 //! The decisions about clients of configuration entries: which requests are valid, what a search
 //! finds, and who is notified of a change.
 
+mod import;
 mod listen;
 mod listeners;
 mod search;
@@ -9,11 +10,13 @@ use std::sync::Arc;
 
 use crate::meta::config::{
     ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, ConfigRefusal,
+    ConfigStore, DEFAULT_NAMESPACE, InvalidConfigKey, KeptAttributes,
 };
 use crate::protocol::nacos::config::{ConfigName, ConfigPublish};
 
 use super::refusal::{Refusal, RefusalKind};
 
+pub use import::{ImportPlan, ImportPolicy};
 pub use listen::{ListenKey, ListenRequest};
 pub use listeners::{ConfigListeners, ListenerId, Notification};
 pub use search::{ConfigFilter, ConfigSearch};
@@ -29,8 +32,8 @@ const KINDS: [&str; 8] = [
     "toml",
     "unset",
 ];
-/// Nacos encrypts the entries whose dataId starts with this.
-const ENCRYPTED_PREFIX: &str = "cipher-";
+/// The names that Nacos takes for the default namespace, in upper or lower case.
+const DEFAULT_ALIASES: [&str; 2] = [DEFAULT_NAMESPACE, "null"];
 
 /// The result of a write that was not refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,15 +50,41 @@ pub fn unsupported(feature: &str) -> Refusal {
     Refusal::new(RefusalKind::Malformed, message)
 }
 
-/// Checks the name that a client gives an entry.
+/// Checks the name that a client gives an entry, and takes its namespace literally.
 pub fn key_of(name: &ConfigName) -> Result<ConfigKey, Refusal> {
-    if name.data_id.trim().starts_with(ENCRYPTED_PREFIX) {
-        return Err(unsupported(
-            "encryption (a dataId that starts with cipher-)",
-        ));
+    Ok(ConfigKey::new(&name.tenant, &name.group, &name.data_id)?)
+}
+
+/// The entry that a client means by a name.
+pub fn key_in(store: &ConfigStore, name: &ConfigName) -> Result<ConfigKey, Refusal> {
+    Ok(ConfigKey::new(
+        namespace_in(store, &name.tenant),
+        &name.group,
+        &name.data_id,
+    )?)
+}
+
+/// The namespace that a client means. One such as `Public` that has entries of its own stays reachable.
+pub fn namespace_in<'a>(store: &ConfigStore, given: &'a str) -> &'a str {
+    let given = given.trim();
+    let is_alias = given != DEFAULT_NAMESPACE
+        && DEFAULT_ALIASES
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(given));
+    if given.is_empty() || is_alias && store.count_in(given) == 0 {
+        DEFAULT_NAMESPACE
+    } else {
+        given
     }
-    ConfigKey::new(&name.tenant, &name.group, &name.data_id)
-        .map_err(|error| Refusal::new(RefusalKind::Malformed, error.to_string()))
+}
+
+/// What a request leaves as it is. Nacos resets the other attributes if they are omitted.
+pub fn kept_by(publish: &ConfigPublish) -> KeptAttributes {
+    KeptAttributes {
+        app: publish.omits_app,
+        tags: publish.omits_tags,
+        ..KeptAttributes::default()
+    }
 }
 
 /// The format that clients see for an entry.
@@ -84,10 +113,19 @@ pub fn put_command(
         description: publish.description.into(),
     };
     let entry = ConfigEntry::new(key, publish.content.into(), attributes, now_ms)?;
+    let entry = entry
+        .with_tags(publish.tags.trim())?
+        .with_data_key(&publish.data_key)?;
     Ok(ConfigCommand::Put {
         entry: Arc::new(entry),
         expected: ConfigCondition::from_cas_md5(&publish.cas_md5),
     })
+}
+
+impl From<InvalidConfigKey> for Refusal {
+    fn from(error: InvalidConfigKey) -> Self {
+        Self::new(RefusalKind::Malformed, error.to_string())
+    }
 }
 
 impl From<ConfigRefusal> for Refusal {

@@ -385,7 +385,15 @@ impl Guard {
 
     /// Checks that a grant may read some configuration entries.
     pub fn check_config_listing(&self, grant: &ConfigGrant) -> Result<(), Refusal> {
-        let permission = Permission::ReadConfig;
+        self.check_any_config(grant, Permission::ReadConfig)
+    }
+
+    /// Checks that a grant has a permission for some configuration entries.
+    pub fn check_any_config(
+        &self,
+        grant: &ConfigGrant,
+        permission: Permission,
+    ) -> Result<(), Refusal> {
         let mut patterns = self.patterns(grant.0.principal.as_ref(), permission);
         let is_allowed = self.covers_all_configs(grant) || patterns.next().is_some();
         is_allowed

@@ -2,12 +2,38 @@
 
 use std::time::Duration;
 
-use super::config_store::{CONFIG_ENTRIES_MAX, CONFIG_OLDER_CONTENT_BYTES_MAX};
+use super::config_store::{
+    CONFIG_CONTENT_BYTES_MAX, CONFIG_ENTRIES_MAX, CONFIG_OLDER_CONTENT_BYTES_MAX,
+};
 use super::frontends::{GRPC_MESSAGE_BYTES_MAX, HTTP_PARTIAL_BYTES_PER_CORE_MIN};
 
-/// Maximum size of an HTTP request body that publishes or listens to configuration entries. A form
+/// Maximum size of an HTTP request body that publishes or imports configuration entries. A form
 /// takes up to three bytes for each byte of content.
-pub const CONFIG_FORM_BYTES_MAX: usize = 3 * CONFIG_OLDER_CONTENT_BYTES_MAX + (64 << 10);
+pub const CONFIG_FORM_BYTES_MAX: usize = 3 * CONFIG_CONTENT_BYTES_MAX + (64 << 10);
+/// Maximum size of the body of a long poll.
+pub const CONFIG_POLL_BYTES_MAX: usize = (3 << 20) + (64 << 10);
+/// Maximum length of a URL that publishes an entry, as in Nacos's start script.
+pub const CONFIG_URL_BYTES_MAX: usize = 512 << 10;
+/// A longer form is parsed, and longer content is hashed or encoded, on a thread of its own.
+pub const CONFIG_INLINE_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of exports and imports that one core has in progress. Further ones wait.
+pub const CONFIG_ARCHIVES_PER_CORE_MAX: usize = 2;
+/// The memory that a zip file takes for each of its files, apart from their content and metadata.
+pub const CONFIG_ARCHIVED_FILE_BYTES: usize = 1 << 10;
+/// Maximum number of pieces by which an export is ahead of its reader.
+pub const CONFIG_EXPORT_PIECES_MAX: usize = 8;
+/// The least memory that a node has for each kind of large transfer. It holds three of the largest entries.
+pub const TRANSFER_MEMORY_BYTES_MIN: usize = 28 << 20;
+/// A smaller transfer counts only toward the buffers of its core.
+pub const TRANSFER_COUNTED_BYTES_MIN: usize = 64 << 10;
+/// A transfer up to this size can use a reserve that larger ones cannot take.
+pub const TRANSFER_SMALL_BYTES_MAX: usize = 2 << 20;
+/// How many times a request body or a written entry is in memory while it is handled.
+pub const TRANSFER_COPIES: usize = 3;
+/// How long a transfer waits for memory. It is below the time allowed for a request body.
+pub const TRANSFER_MEMORY_WAIT: Duration = Duration::from_secs(8);
+/// How often it tries meanwhile.
+pub const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum length of a namespace in Nacos before 2.3. The limit of a whole key still applies.
 pub const CONFIG_OLDER_NAMESPACE_BYTES_MAX: usize = 128;
 /// Maximum number of entries that one gRPC connection or long poll listens to. Nacos's SDKs open
@@ -45,7 +71,8 @@ pub const CONFIG_QUERY_WAIT: Duration = Duration::from_millis(2_500);
 pub const CONFIG_SEARCH_SLICE_BYTES: usize = 256 << 10;
 
 const _: () = {
-    assert!(CONFIG_FORM_BYTES_MAX < HTTP_PARTIAL_BYTES_PER_CORE_MIN);
+    assert!(CONFIG_URL_BYTES_MAX < HTTP_PARTIAL_BYTES_PER_CORE_MIN);
+    assert!(CONFIG_CONTENT_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);
     // JSON takes up to six bytes for each byte of content.
     assert!(7 * CONFIG_OLDER_CONTENT_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);
 };

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use super::admin::PROVIDED_BYTES_MAX;
 
-/// Maximum size of a gRPC message from a client: a batch of 10,000 instances with their metadata.
-pub const GRPC_MESSAGE_BYTES_MAX: usize = 8 << 20;
+/// Maximum size of a gRPC message from a client: the largest configuration entry with room for its
+/// JSON escapes. Nacos allows 10 MiB.
+pub const GRPC_MESSAGE_BYTES_MAX: usize = 12 << 20;
 /// Maximum size of a message on a client's stream, which carries only its responses.
 pub const GRPC_RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of messages that wait for one gRPC connection. Pushes stop far earlier, so only a

@@ -26,6 +26,8 @@ pub struct HttpLimits {
     pub body_bytes: usize,
     /// Longest head; a longer one is answered 414 or 431.
     pub head_bytes: usize,
+    /// Longest target of a POST with a [`super::LongQuery`], if the port takes those.
+    pub long_target_bytes: Option<usize>,
     /// The memory for unfinished requests on one executor, and again for the long bodies of
     /// requests in progress.
     pub partial_bytes: usize,
@@ -49,6 +51,7 @@ impl Default for HttpLimits {
             ordinary_per_address: limits::HTTP_ORDINARY_PER_ADDRESS_MAX,
             body_bytes: limits::HTTP_BODY_BYTES_MAX,
             head_bytes: limits::HTTP_HEAD_BYTES_MAX,
+            long_target_bytes: None,
             partial_bytes: limits::HTTP_ADMIN_PARTIAL_BYTES_MAX,
             unsent_bytes: limits::HTTP_ADMIN_UNSENT_BYTES_MAX,
             receive: limits::HTTP_RECEIVE_TIMEOUT,

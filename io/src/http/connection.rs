@@ -19,6 +19,7 @@ use rollcall_core::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
 
 use super::exchange::{Departure, Exchanges};
 use super::handoff::{Handoff, TransferredConnection};
+use super::long_target::LongTarget;
 use super::permits::{HttpPermit, StopMode};
 use super::refusal::Cutoff;
 use super::streaming;
@@ -30,7 +31,7 @@ use crate::stream::{duplicate_socket, shut_down};
 use crate::tls::{FIRST_BYTE, PeerCertificate, PortTls};
 
 const LINGER: Duration = Duration::from_millis(500);
-/// Enough to discard the longest request body.
+/// Enough to discard an ordinary request body.
 const LINGER_READS: usize = 512;
 
 /// Serves one accepted connection until it ends.
@@ -89,6 +90,10 @@ async fn serve_stream<S: HttpService>(
         unread: Rc::new(unread.into()),
         progress: Rc::clone(&permit.progress),
         head_bytes_max: permit.limits().head_bytes,
+        long_target: permit
+            .limits()
+            .long_target_bytes
+            .map(|it| Rc::new(LongTarget::new(it))),
     };
     let ended = match run_hyper(&transport, &permit, &origin, &*service).await {
         ConnectionOutcome::Http2(unread) => {

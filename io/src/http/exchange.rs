@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -12,7 +13,8 @@ use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::header::TRANSFER_ENCODING;
 use hyper::{Method, StatusCode};
-use rollcall_core::limits::{HTTP_CHUNK_BYTES, HTTP_SHORT_BODY_BYTES};
+use rollcall_core::limits::{self, HTTP_CHUNK_BYTES, HTTP_SHORT_BODY_BYTES};
+use rollcall_core::support::transfer_memory::{TransferKind, TransferMemory};
 
 use super::handoff::{Handoff, HandoffChannel};
 use super::permits::HttpPermit;
@@ -20,8 +22,9 @@ use super::refusal::Cutoff;
 use super::transport::{ConnectionOrigin, HttpPhase, HttpProgress, HttpTransport};
 use super::{
     Admitted, HttpBody, HttpRefusal, HttpRequest, HttpResponse, HttpService, Interrupted,
-    RequestHead, head,
+    LongQuery, RequestHead, head, long_target,
 };
+use crate::buffer_budget::reserve_transfer;
 
 /// How a connection continues without hyper, which keeps two 8 KiB buffers per connection.
 pub(super) enum Departure {
@@ -67,6 +70,7 @@ impl<S: HttpService> Exchanges<'_, S> {
     /// Admits on the head alone, so that a refused client sends no body and holds no memory.
     async fn answer(&self, request: hyper::Request<Incoming>) -> Result<HttpResponse, HttpRefusal> {
         let (mut head, body) = request.into_parts();
+        self.restore_target(&mut head)?;
         head::check_request(&mut head)?;
         if let Some(certificate) = self.origin.certificate.clone() {
             head.extensions.insert(certificate);
@@ -118,6 +122,28 @@ impl<S: HttpService> Exchanges<'_, S> {
         Ok(self.service.answer(context, request).await)
     }
 
+    fn restore_target(&self, head: &mut RequestHead) -> Result<(), Cutoff> {
+        if !self
+            .transport
+            .long_target
+            .as_ref()
+            .is_some_and(|it| it.end())
+        {
+            return Ok(());
+        }
+        let (buffers, limits) = (&self.permit.progress.buffers, self.permit.limits());
+        let diverted = buffers.take_request();
+        long_target::restore(head, &diverted, limits.head_bytes).ok_or(Cutoff::LongTarget)?;
+        if head.extensions.get::<LongQuery>().is_none() {
+            buffers.add_unfinished(diverted.len());
+        } else if !self.service.takes_long_query(head) {
+            return Err(Cutoff::LongTarget);
+        } else if !buffers.keep_body(diverted.len(), limits.partial_bytes) {
+            return Err(Cutoff::RequestMemory);
+        }
+        Ok(())
+    }
+
     /// Leaves the body to the other server, which may refuse the head. A chunked body is read first,
     /// because the state of its decoder cannot move.
     async fn hand_off(
@@ -145,21 +171,22 @@ impl<S: HttpService> Exchanges<'_, S> {
         let (buffers, limits) = (&self.permit.progress.buffers, self.permit.limits());
         let limit = self.service.body_bytes_max(head);
         let limit = limit.unwrap_or(limits.body_bytes);
-        let too_long = || {
-            let message = format!("the body is longer than {limit} bytes");
-            HttpRefusal::new(StatusCode::PAYLOAD_TOO_LARGE, message)
+        // A declared length costs the client nothing, so it reserves no memory by itself.
+        let (bytes_max, unreserved_bytes) = match body.size_hint().exact() {
+            Some(declared) if declared > limit as u64 => return Err(too_long(limit)),
+            Some(declared) => (declared as usize, limits::TRANSFER_COUNTED_BYTES_MIN),
+            None => (limit, limits.body_bytes),
         };
-        let bytes_max = match body.size_hint().exact() {
-            Some(declared) if declared > limit as u64 => return Err(too_long()),
-            Some(declared) => declared as usize,
-            None => limit,
-        };
-        while let Some(frame) = body.frame().await {
-            let incomplete =
-                |_| HttpRefusal::new(StatusCode::BAD_REQUEST, "the body is incomplete");
-            let piece = frame.map_err(incomplete)?.into_data().unwrap_or_default();
+        let memory = self
+            .service
+            .transfer_memory()
+            .filter(|_| bytes_max > limits.body_bytes);
+        while let Some(piece) = next_piece(&mut body).await? {
             if !buffers.append_body(&piece, bytes_max) {
-                return Err(too_long());
+                return Err(too_long(limit));
+            }
+            if let Some(memory) = memory.filter(|_| buffers.unfinished_bytes() > unreserved_bytes) {
+                return Box::pin(self.receive_large(memory, body, bytes_max)).await;
             }
         }
         let body = buffers.take_request();
@@ -169,6 +196,61 @@ impl<S: HttpService> Exchanges<'_, S> {
         }
         Ok(body)
     }
+
+    /// Reads the rest of a body once the node has memory for it, at the minimum rate of a large frame.
+    /// A refused body is read too, because most clients see no response before they have sent it.
+    async fn receive_large(
+        &self,
+        memory: &Arc<TransferMemory>,
+        mut body: Incoming,
+        bytes_max: usize,
+    ) -> Result<Bytes, HttpRefusal> {
+        let progress = &self.permit.progress;
+        progress.restart_timer();
+        let reserved = reserve_transfer(
+            memory,
+            TransferKind::Body,
+            limits::TRANSFER_COPIES * bytes_max,
+        )
+        .await;
+        progress.restart_timer();
+        let mut bytes = Vec::from(progress.buffers.take_request());
+        let (mut received, mut timed_from) = (bytes.len(), 0);
+        match reserved {
+            Some(_) => bytes.reserve_exact(bytes_max - received),
+            None => bytes = Vec::new(),
+        }
+        let step =
+            limits::FRAME_BYTES_PER_SECOND_MIN * self.permit.limits().receive.as_secs() as usize;
+        while let Some(piece) = next_piece(&mut body).await? {
+            received += piece.len();
+            if received > bytes_max {
+                return Err(too_long(bytes_max));
+            }
+            if received >= timed_from + step {
+                timed_from = received;
+                progress.restart_timer();
+            }
+            if reserved.is_some() {
+                bytes.extend_from_slice(&piece);
+            }
+        }
+        Ok(Bytes::from_owner(
+            reserved.ok_or(Cutoff::RequestMemory)?.attach(bytes),
+        ))
+    }
+}
+
+async fn next_piece(body: &mut Incoming) -> Result<Option<Bytes>, HttpRefusal> {
+    let frame = body.frame().await.transpose();
+    let frame =
+        frame.map_err(|_| HttpRefusal::new(StatusCode::BAD_REQUEST, "the body is incomplete"))?;
+    Ok(frame.map(|it| it.into_data().unwrap_or_default()))
+}
+
+fn too_long(limit: usize) -> HttpRefusal {
+    let message = format!("the body is longer than {limit} bytes");
+    HttpRefusal::new(StatusCode::PAYLOAD_TOO_LARGE, message)
 }
 
 /// A response body being sent. Dropping it marks the connection idle.

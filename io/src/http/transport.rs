@@ -22,6 +22,7 @@ use rustls::ServerConnection;
 
 use super::buffers::ConnectionBuffers;
 use super::capacity::RequestCounts;
+use super::long_target::LongTarget;
 use super::refusal::Cutoff;
 use super::{HttpLimits, Urgency};
 use crate::net::ConnectionPermit;
@@ -106,6 +107,11 @@ impl HttpProgress {
             (true, false) => self.requests.end(),
             _ => {}
         }
+        self.since.set(Instant::now());
+    }
+
+    /// Gives the current phase its full time again.
+    pub(super) fn restart_timer(&self) {
         self.since.set(Instant::now());
     }
 
@@ -269,9 +275,28 @@ pub(super) struct HttpTransport {
     pub(super) unread: Rc<RefCell<Bytes>>,
     pub(super) progress: Rc<HttpProgress>,
     pub(super) head_bytes_max: usize,
+    pub(super) long_target: Option<Rc<LongTarget>>,
 }
 
 impl HttpTransport {
+    /// Removes the end of a long target from `bytes`, and returns the length of the rest.
+    fn divert(&self, bytes: &mut [u8]) -> usize {
+        let Some(target) = &self.long_target else {
+            return bytes.len();
+        };
+        if matches!(self.progress.phase(), HttpPhase::Opened | HttpPhase::Idle) {
+            target.begin();
+        }
+        let rest = target.divert(bytes, &self.progress.buffers);
+        match rest {
+            None => self.progress.cut_off(Cutoff::LongTarget),
+            // The limit for other request lines no longer applies.
+            Some(rest) if rest < bytes.len() => self.progress.has_request_line.set(true),
+            Some(_) => {}
+        }
+        rest.unwrap_or_default()
+    }
+
     /// Whether the client has closed the connection while its request waited for a stalled server.
     pub(super) fn is_abandoned(&self) -> bool {
         sys::silence_of_closed_peer(self.stream.borrow().socket()) >= Some(limits::STALL_THRESHOLD)
@@ -325,10 +350,16 @@ impl Read for HttpTransport {
         // On the stack, so that an idle connection holds no buffer of ours.
         let mut scratch = [0; READ_BYTES];
         let room = into.remaining().min(READ_BYTES);
-        let read = ready!(self.poll_next(context, &mut scratch[..room]))?;
+        let received = ready!(self.poll_next(context, &mut scratch[..room]))?;
+        let read = self.divert(&mut scratch[..received]);
         self.progress.on_read(&scratch[..read], self.head_bytes_max);
         if self.progress.cutoff().is_some() {
             // The connection's task sees the cutoff when hyper returns.
+            return Poll::Pending;
+        }
+        if read == 0 && received > 0 {
+            // hyper would take an empty read for the end of the stream.
+            context.waker().wake_by_ref();
             return Poll::Pending;
         }
         into.put_slice(&scratch[..read]);

@@ -16,6 +16,7 @@ use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId, Name};
 use rollcall_core::protocol::nacos::{ContextPath, Visibility};
 use rollcall_core::support::tables::Seed;
+use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::http::HttpServer;
 use rollcall_io::net::{Admission, NetOptions, TransportKind};
@@ -32,6 +33,8 @@ pub use super::http_port::HttpSources;
 pub struct ApiOptions {
     /// The source of configuration entries of each core.
     pub config_feeds: Vec<Arc<ConfigFeed>>,
+    /// The node's memory for large requests and responses.
+    pub transfer_memory: Arc<TransferMemory>,
     /// The zone of publishers whose protocol has no zones.
     pub zone: Name,
     /// Which publishers are visible across protocols.
@@ -91,6 +94,7 @@ impl ClientApis {
     ) -> Rc<Self> {
         let gateway_options = GatewayOptions {
             config_feed: Arc::clone(&options.config_feeds[core.index()]),
+            transfer_memory: options.transfer_memory,
             zone: options.zone,
             visibility: options.visibility,
             access: options.access,

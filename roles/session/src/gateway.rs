@@ -20,6 +20,7 @@ mod revocation;
 mod service_lists;
 mod stored;
 mod stored_requests;
+mod transfers;
 mod watcher;
 
 use std::cell::{Cell, Ref, RefCell};
@@ -40,6 +41,7 @@ use rollcall_core::protocol::nacos::datagram::DatagramEncoder;
 use rollcall_core::protocol::nacos::{Visibility, response};
 use rollcall_core::session::queries::TransportInfo;
 use rollcall_core::support::tables::Seed;
+use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_io::clock::{Clock, CoreClock};
 use rollcall_io::executor::WakeHandle;
 use rollcall_io::log_limit::LogLimiter;
@@ -54,12 +56,14 @@ use outlets::Outlets;
 use service_lists::ServiceScans;
 
 pub(crate) use calls::Call;
+pub(crate) use config::{ImportOutcome, ImportUpload};
 pub(crate) use grpc_client::{GrpcCall, GrpcClient, GrpcStream, ResponseKind};
 pub(crate) use http_error::HttpError;
 pub(crate) use outlets::{Endpoints, ListSink, Outlet};
 pub use rollcall_core::gateway_table::LeaseRoute;
 pub(crate) use rollcall_core::gateway_table::ListUpdate;
 pub use stored::StoredInstances;
+pub(crate) use transfers::{no_memory, off_core, off_core_if_large};
 pub(crate) use watcher::ListWatcher;
 
 pub(crate) type Table = GatewayTable<Outlets>;
@@ -67,6 +71,7 @@ pub(crate) type Table = GatewayTable<Outlets>;
 /// What a gateway is created with.
 pub(crate) struct GatewayOptions {
     pub(crate) config_feed: Arc<ConfigFeed>,
+    pub(crate) transfer_memory: Arc<TransferMemory>,
     /// The zone of publishers whose protocol has no zones.
     pub(crate) zone: Name,
     /// Which publishers are visible across protocols.
@@ -83,6 +88,7 @@ pub struct Gateway {
     /// Wakes the worker when there is something to handle.
     pub(crate) wake_handle: WakeHandle,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) transfer_memory: Arc<TransferMemory>,
     pub(crate) names: RefCell<Interner>,
     pub(crate) datagrams: RefCell<DatagramEncoder>,
     /// Sends requests to the control executor.
@@ -119,6 +125,7 @@ impl Gateway {
     ) -> Self {
         let GatewayOptions {
             config_feed,
+            transfer_memory,
             zone,
             visibility,
             access,
@@ -140,6 +147,7 @@ impl Gateway {
             control: ControlClient::new(core, wake_handle.clone()),
             wake_handle,
             admission,
+            transfer_memory,
             names: RefCell::new(Interner::new(seed)),
             visibility,
             guard: Rc::new(RefCell::new(guard)),

@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
 use hyper::http::uri::Authority;
@@ -16,14 +17,17 @@ use rollcall_base::http::browser::{is_from_browser, may_be_from_page};
 use rollcall_base::http::{is_v1_path, reply};
 use rollcall_base::runtime::port_hint::PortHint;
 use rollcall_core::gateway::Protocol;
+use rollcall_core::limits;
 use rollcall_core::protocol::http::ParameterError;
 use rollcall_core::protocol::nacos::{ContextPath, Form, context_path};
+use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_io::http::{
     Admitted, HandoffChannel, Http2Connection, HttpBody, HttpCapacity, HttpListener, HttpRefusal,
-    HttpRequest, HttpResponse, HttpServer, HttpService, OverTls, Preparation, RequestHead, Urgency,
+    HttpRequest, HttpResponse, HttpServer, HttpService, LongQuery, OverTls, Preparation,
+    RequestHead, Urgency,
 };
 
-use super::gateway::{Gateway, HttpError};
+use super::gateway::{Gateway, HttpError, off_core};
 use super::http::{self, HttpApi, V1Call};
 use super::nacos::{self, Nacos};
 
@@ -165,8 +169,7 @@ impl HttpPort {
         request: &HttpRequest,
     ) -> Result<HttpResponse, HttpError> {
         let head = &request.head;
-        let content_type = head.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
-        let form = Form::of_request(head.uri.query(), content_type, &request.body)?;
+        let form = parse_form(request).await?;
         if let Some(preparation) = self.gateway.prepare_http(head, request.peer, &form) {
             preparation.await;
         }
@@ -264,6 +267,14 @@ impl HttpService for HttpPort {
         }
     }
 
+    fn transfer_memory(&self) -> Option<&Arc<TransferMemory>> {
+        Some(&self.gateway.transfer_memory)
+    }
+
+    fn takes_long_query(&self, head: &RequestHead) -> bool {
+        self.body_bytes_max(head).is_some()
+    }
+
     async fn answer(&self, destination: Destination, mut request: HttpRequest) -> HttpResponse {
         if request.head.method == Method::HEAD {
             // The server leaves the body out.
@@ -335,6 +346,19 @@ impl HttpService for AdminPortHandoff {
     fn on_refused(&self, peer: SocketAddr, refusal: &HttpRefusal) {
         self.port.record(Protocol::V1, peer, refusal);
     }
+}
+
+async fn parse_form(request: &HttpRequest) -> Result<Form, HttpError> {
+    let parse = |head: &RequestHead, body: &[u8]| {
+        let long_query = head.extensions.get::<LongQuery>().map(|it| it.0.as_str());
+        let content_type = head.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
+        Form::of_request(long_query.or(head.uri.query()), content_type, body)
+    };
+    if request.body.len() <= limits::CONFIG_INLINE_BYTES_MAX {
+        return Ok(parse(&request.head, &request.body)?);
+    }
+    let (head, body) = (Box::new(request.head.clone()), request.body.clone());
+    Ok(off_core(move || parse(&head, &body)).await??)
 }
 
 fn redirect(status: StatusCode, to: String) -> HttpResponse {

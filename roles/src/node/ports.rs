@@ -166,6 +166,7 @@ fn client_http_capacity(config: &Config, cores: usize) -> HttpCapacity {
         partial_bytes: (buffers.partial.peak_bytes / cores)
             .max(limits::HTTP_PARTIAL_BYTES_PER_CORE_MIN),
         unsent_bytes: buffers.unsent.peak_bytes,
+        long_target_bytes: Some(limits::CONFIG_URL_BYTES_MAX),
         ..usual
     })
 }

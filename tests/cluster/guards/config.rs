@@ -198,3 +198,43 @@ fn narrowing_a_key_silences_exactly_the_listeners_that_it_no_longer_allows() {
     registry.add_key("team", "readConfig=*");
     while client.next_notification().expect("a notification")["dataId"] != "lost" {}
 }
+
+#[test]
+fn history_export_and_import_need_the_permission_for_each_entry() {
+    let registry = Registry::start(Options::cores(1));
+    let port = registry.ports.http;
+    for data_id in ["shop.yml", "pay.yml"] {
+        registry.publish_config(data_id, "hunter2");
+    }
+    let shop = registry
+        .add_key("team", "readConfig=shop.*&writeConfig=*.yml%23@%23dev")
+        .bearer();
+    for path in [
+        "v1/cs/history",
+        "v1/cs/history/previous",
+        "v1/cs/configs/catalog",
+        "v2/cs/history/list",
+        "v2/cs/history/detail",
+    ] {
+        let statuses = ["shop", "pay"].map(|name| {
+            let target = format!("/nacos/{path}?dataId={name}.yml&group={GROUP}&nid=1");
+            http::request_with(port, "GET", &target, &shop).status
+        });
+        assert_eq!(statuses, [200, 403], "{path}");
+    }
+
+    let exported = config::export(port, "exportV2=true", &shop);
+    let mixed =
+        crate::config_admin::zipped(&[("DEFAULT_GROUP/shop.yml", b"1"), ("G/a.json", b"1")]);
+    assert_eq!(
+        config::import(port, "namespace=dev", &shop, &mixed).status,
+        403
+    );
+    assert_eq!(
+        config::import(port, "namespace=dev", "", &exported).status,
+        403
+    );
+    assert_eq!(config::import(port, "", &shop, &exported).status, 403);
+    let imported = config::import(port, "namespace=dev", &shop, &exported).json();
+    assert_eq!(imported["data"], json!({"succCount": 1, "skipCount": 0}));
+}

@@ -57,6 +57,14 @@ fn operators_list_and_reconnect_clients_and_no_list_shrinks() {
             ask(&node, "GET", &published).json()["data"][0]["serviceName"],
             "shop"
         );
+        let entry = ask(&node, "GET", &published).json()["data"][0].take();
+        assert_eq!(
+            [
+                &entry["namespaceId"],
+                &entry["publisherInfo"]["clusterName"]
+            ],
+            ["public", "DEFAULT"]
+        );
         let to = node.nacos();
         let away = format!(
             "/nacos/v2/core/loader/reloadClient?connectionId={client}&redirectAddress={to}"

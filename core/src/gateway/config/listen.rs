@@ -6,7 +6,7 @@ use crate::limits;
 use crate::meta::config::{ConfigKey, ConfigStore};
 use crate::protocol::nacos::config::{ConfigName, ListenedConfig};
 
-use super::key_of;
+use super::{DEFAULT_ALIASES, key_in};
 
 /// The MD5 of no bytes. Some SDKs send it for an entry that does not exist.
 const EMPTY_MD5: &str = "d41d8cd98f00b204e9800998ecf8427e";
@@ -17,26 +17,80 @@ const EMPTY_MD5: &str = "d41d8cd98f00b204e9800998ecf8427e";
 pub struct ListenKey {
     /// The entry.
     pub key: ConfigKey,
-    /// Whether the client left the namespace empty.
-    pub(super) omits_namespace: bool,
+    pub(super) spelling: Spelling,
+}
+
+/// How a client writes a namespace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Spelling {
+    AsStored,
+    Omitted,
+    /// One of [`DEFAULT_ALIASES`], with a bit for each capital letter.
+    Alias {
+        index: u8,
+        capitals: u8,
+    },
+}
+
+impl Spelling {
+    /// Exceeds every [`Self::number`].
+    pub(super) const COUNT: u64 = 256;
+
+    fn of(given: &str, stored: &str) -> Self {
+        match DEFAULT_ALIASES
+            .iter()
+            .position(|it| it.eq_ignore_ascii_case(given))
+        {
+            _ if given == stored => Self::AsStored,
+            None => Self::Omitted,
+            Some(index) => Self::Alias {
+                index: index as u8,
+                capitals: given
+                    .bytes()
+                    .rfold(0, |bits, it| 2 * bits + u8::from(it.is_ascii_uppercase())),
+            },
+        }
+    }
+
+    pub(super) fn number(self) -> u64 {
+        match self {
+            Self::AsStored => 0,
+            Self::Omitted => 1,
+            Self::Alias { index, capitals } => 64 * u64::from(index + 1) + u64::from(capitals),
+        }
+    }
+
+    fn apply(self, stored: &str) -> String {
+        match self {
+            Self::AsStored => stored.to_owned(),
+            Self::Omitted => String::new(),
+            Self::Alias { index, capitals } => {
+                let letters = DEFAULT_ALIASES[usize::from(index)].char_indices();
+                letters
+                    .map(|(at, it)| match capitals & (1 << at) {
+                        0 => it,
+                        _ => it.to_ascii_uppercase(),
+                    })
+                    .collect()
+            }
+        }
+    }
 }
 
 impl ListenKey {
     /// Checks the name that a client gives an entry.
-    pub fn of(name: &ConfigName) -> Result<Self, Refusal> {
-        Ok(Self {
-            key: key_of(name)?,
-            omits_namespace: name.tenant.trim().is_empty(),
-        })
+    pub fn of(store: &ConfigStore, name: &ConfigName) -> Result<Self, Refusal> {
+        let key = key_in(store, name)?;
+        let spelling = Spelling::of(name.tenant.trim(), key.namespace());
+        Ok(Self { key, spelling })
     }
 
     /// The name as the client spells it.
     pub fn name(&self) -> ConfigName {
-        let tenant = (!self.omits_namespace).then(|| self.key.namespace());
         ConfigName {
             data_id: self.key.data_id().to_owned(),
             group: self.key.group().to_owned(),
-            tenant: tenant.unwrap_or_default().to_owned(),
+            tenant: self.spelling.apply(self.key.namespace()),
         }
     }
 }
@@ -75,7 +129,7 @@ impl ListenRequest {
         let grant = guard.config_grant(caller);
         let (mut listens, mut partial_refusal) = (Vec::new(), None);
         for ListenedConfig { name, md5 } in listened {
-            let key = match ListenKey::of(name) {
+            let key = match ListenKey::of(store, name) {
                 Ok(key) => key,
                 Err(invalid) => {
                     partial_refusal.get_or_insert(invalid);

@@ -20,7 +20,7 @@ use crate::meta::config::{ConfigKey, ConfigStore};
 use crate::model::names::ConnectId;
 use crate::protocol::nacos::config::ConfigName;
 
-use super::listen::{ListenKey, ListenRequest, md5_of, too_many_for_client};
+use super::listen::{ListenKey, ListenRequest, Spelling, md5_of, too_many_for_client};
 
 /// A client that listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,13 +48,13 @@ struct Topic {
     md5: Box<str>,
     /// The number of its latest change, unique among all topics.
     change: u64,
-    /// Each listener, with whether it omits the namespace.
-    listeners: BTreeSet<(ListenerId, bool)>,
+    /// Each listener, with its spelling of the namespace.
+    listeners: BTreeSet<(ListenerId, Spelling)>,
 }
 
 impl Topic {
     fn number_for(&self, key: &ListenKey) -> u64 {
-        2 * self.change + u64::from(key.omits_namespace)
+        Spelling::COUNT * self.change + key.spelling.number()
     }
 }
 
@@ -186,7 +186,7 @@ impl ConfigListeners {
                     listeners: BTreeSet::new(),
                 }
             });
-            self.listen_count += usize::from(topic.listeners.insert((id, key.omits_namespace)));
+            self.listen_count += usize::from(topic.listeners.insert((id, key.spelling)));
             if requested.is_current || !requested.is_allowed {
                 listener.settle(&key);
             }
@@ -250,7 +250,7 @@ impl ConfigListeners {
     fn leave_topic(&mut self, id: ListenerId, key: ListenKey) {
         if let Entry::Occupied(mut topic) = self.topics.entry(key.key) {
             let listeners = &mut topic.get_mut().listeners;
-            self.listen_count -= usize::from(listeners.remove(&(id, key.omits_namespace)));
+            self.listen_count -= usize::from(listeners.remove(&(id, key.spelling)));
             if listeners.is_empty() {
                 topic.remove();
             }
@@ -265,10 +265,10 @@ impl ConfigListeners {
         };
         self.last_change += 1;
         (topic.md5, topic.change) = (md5.into(), self.last_change);
-        for &(id, omits_namespace) in &topic.listeners {
+        for &(id, spelling) in &topic.listeners {
             let key = ListenKey {
                 key: key.clone(),
-                omits_namespace,
+                spelling,
             };
             if self
                 .listeners

@@ -1,5 +1,6 @@
 //! Selects the configuration entries that a client lists.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::gateway::{Refusal, check_name};
@@ -25,6 +26,8 @@ pub struct ConfigFilter<'a> {
     pub app: &'a str,
     /// Comma-separated formats.
     pub kinds: &'a str,
+    /// Comma-separated search labels, of which an entry must have one.
+    pub tags: &'a str,
     /// The whole content, with `*` as a wildcard.
     pub content: &'a str,
 }
@@ -37,6 +40,7 @@ pub struct ConfigSearch<'a> {
     group: Wildcards<'a>,
     data_id: Wildcards<'a>,
     content: Wildcards<'a>,
+    tags: BTreeSet<&'a str>,
 }
 
 impl<'a> ConfigSearch<'a> {
@@ -49,11 +53,13 @@ impl<'a> ConfigSearch<'a> {
             check_name(field, text).map(|()| Wildcards::new(text, has_wildcards))
         };
         check_name("list of types", filter.kinds)?;
+        check_name("list of labels", filter.tags)?;
         Ok(Self {
             namespace: parse("namespace", filter.namespace, filter.is_blur)?,
             group: parse("group", filter.group, filter.is_blur)?,
             data_id: parse("dataId", filter.data_id, filter.is_blur)?,
             content: parse("content pattern", filter.content, true)?,
+            tags: labels(filter.tags).collect(),
             filter,
         })
     }
@@ -77,6 +83,7 @@ impl<'a> ConfigSearch<'a> {
             && self.data_id.matches(key.data_id())
             && (app.is_empty() || app == entry.app())
             && (kinds.is_empty() || kinds.split(',').any(|it| it == kind_of(entry)))
+            && (self.tags.is_empty() || labels(entry.tags()).any(|it| self.tags.contains(it)))
             && self.content.matches(entry.content())
     }
 
@@ -84,6 +91,10 @@ impl<'a> ConfigSearch<'a> {
     pub fn cost_bytes(&self, entry: &ConfigEntry) -> usize {
         ENTRY_COST_BYTES + usize::from(!self.filter.content.is_empty()) * entry.content().len()
     }
+}
+
+fn labels(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|it| !it.is_empty())
 }
 
 /// The texts between the wildcards of a pattern. Matching takes linear time, because the text can

@@ -28,12 +28,12 @@ pub(super) fn put(data_id: &str, content: &str, kind: &str) -> Result<ConfigComm
 }
 
 #[test]
-fn blank_large_and_encrypted_entries_are_refused() {
+fn blank_and_large_entries_are_refused() {
     let kind = |data_id, content: &str| put(data_id, content, "").err().map(|it| it.kind);
     let largest = "x".repeat(limits::CONFIG_CONTENT_BYTES_MAX);
 
     assert_eq!(kind("a", " \r\n"), Some(RefusalKind::Malformed));
-    assert_eq!(kind("cipher-aes-a", "x"), Some(RefusalKind::Malformed));
+    assert_eq!(kind("cipher-aes-a", "x"), None);
     assert_eq!(kind("a", &largest), None);
     assert_eq!(kind("a", &(largest + "x")), Some(RefusalKind::TooLarge));
 }
@@ -93,4 +93,23 @@ fn a_local_program_loses_its_grant_with_the_first_key() {
     let covers = |guard: Guard| guard.covers_config(&grant, Permission::ReadConfig, &key);
     assert!(covers(guard(&[])) && covers(guard(&[(ANONYMOUS, reader("*"))])));
     assert!(!covers(guard(&[("other", reader("*"))])));
+}
+
+#[test]
+fn the_default_namespace_has_several_spellings_unless_one_has_entries() {
+    let key = key_of(&name("a", "Public")).expect("a valid name");
+    let entry = ConfigEntry::new(key, "x".into(), ConfigAttributes::default(), 1);
+    let store: ConfigStore = [Arc::new(entry.expect("a small entry"))]
+        .into_iter()
+        .collect();
+
+    for given in [
+        "", "public", "PUBLIC", "pUblic", "null", "NulL", "Public", "dev",
+    ] {
+        let listened = ListenKey::of(&store, &name("a", given)).expect("a valid name");
+
+        let is_default = listened.key.namespace() == DEFAULT_NAMESPACE;
+        assert_eq!(is_default, !["Public", "dev"].contains(&given), "{given}");
+        assert_eq!(listened.name(), name("a", given));
+    }
 }

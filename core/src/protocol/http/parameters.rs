@@ -81,6 +81,11 @@ impl Parameters {
         pairs.map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
+    /// Like [`Self::pairs`], without a copy.
+    pub fn into_pairs(self) -> impl Iterator<Item = (String, String)> {
+        self.0.into_iter()
+    }
+
     /// The first value of a parameter.
     pub fn first(&self, name: &str) -> Option<&str> {
         let mut pairs = self.pairs();
@@ -168,8 +173,14 @@ fn check_escapes(text: &[u8]) -> Result<(), &'static str> {
 }
 
 fn unescape(text: &[u8]) -> Vec<u8> {
-    let space = |&byte: &u8| if byte == b'+' { b' ' } else { byte };
-    percent_decode(&text.iter().map(space).collect::<Vec<_>>()).collect()
+    let mut bytes = Vec::with_capacity(text.len());
+    for (index, word) in text.split(|&byte| byte == b'+').enumerate() {
+        if index > 0 {
+            bytes.push(b' ');
+        }
+        bytes.extend(percent_decode(word));
+    }
+    bytes
 }
 
 fn into_text(bytes: Vec<u8>) -> Result<String, &'static str> {

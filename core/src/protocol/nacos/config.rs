@@ -14,13 +14,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::limits;
 
 /// The parameters that ask for a feature that Rollcall lacks, with the name of that feature.
-const UNSUPPORTED_PARAMETERS: [(&str, &str); 6] = [
-    ("tag", "tags"),
-    ("config_tags", "tags"),
-    ("configTags", "tags"),
+const UNSUPPORTED_PARAMETERS: [(&str, &str); 3] = [
+    ("tag", "gray releases with tags"),
     ("betaIps", "beta releases"),
     ("grayName", "beta releases"),
-    ("encryptedDataKey", "encryption"),
 ];
 
 /// The name of an entry as a client sent it. Omitted parts are empty.
@@ -59,6 +56,14 @@ pub struct ConfigPublish {
     pub app: String,
     /// A description for people.
     pub description: String,
+    /// The search labels, separated by commas.
+    pub tags: String,
+    /// The encrypted key with which the client has encrypted the content.
+    pub data_key: String,
+    /// Whether the application is omitted, and not just empty.
+    pub omits_app: bool,
+    /// The same for the search labels.
+    pub omits_tags: bool,
 }
 
 impl fmt::Debug for ConfigPublish {
@@ -187,9 +192,7 @@ impl ConfigRequest {
         let tags = [fields.tag.as_deref(), more.tag.as_deref()];
         let unsupported = unsupported_feature(|parameter| match parameter {
             "tag" => tags.into_iter().flatten().max_by_key(|it| it.trim().len()),
-            "config_tags" => more.config_tags.as_deref(),
             "betaIps" => more.beta_ips.as_deref(),
-            "encryptedDataKey" => more.encrypted_data_key.as_deref(),
             _ => None,
         });
         let name = ConfigName::of(fields.data_id, fields.group, fields.tenant);
@@ -202,6 +205,10 @@ impl ConfigRequest {
                 content: fields.content.unwrap_or_default(),
                 cas_md5: fields.cas_md5.unwrap_or_default(),
                 kind: more.r#type.unwrap_or_default(),
+                omits_app: more.app_name.is_none(),
+                omits_tags: more.config_tags.is_none(),
+                tags: more.config_tags.unwrap_or_default(),
+                data_key: more.encrypted_data_key.unwrap_or_default(),
                 app: more.app_name.unwrap_or_default(),
                 description: more.desc.unwrap_or_default(),
             })),
@@ -274,14 +281,17 @@ mod tests {
                 r#"{"tag":"","additionMap":{"tag":" ","betaIps":null,"config_tags":"","encryptedDataKey":""}}"#,
                 None,
             ),
-            (r#"{"tag":"a","additionMap":{"tag":""}}"#, Some("tags")),
-            (r#"{"tag":"","additionMap":{"tag":"a"}}"#, Some("tags")),
-            (r#"{"additionMap":{"config_tags":"a"}}"#, Some("tags")),
-            (r#"{"additionMap":{"betaIps":"a"}}"#, Some("beta releases")),
             (
-                r#"{"additionMap":{"encryptedDataKey":"a"}}"#,
-                Some("encryption"),
+                r#"{"tag":"a","additionMap":{"tag":""}}"#,
+                Some("gray releases with tags"),
             ),
+            (
+                r#"{"tag":"","additionMap":{"tag":"a"}}"#,
+                Some("gray releases with tags"),
+            ),
+            (r#"{"additionMap":{"config_tags":"a"}}"#, None),
+            (r#"{"additionMap":{"betaIps":"a"}}"#, Some("beta releases")),
+            (r#"{"additionMap":{"encryptedDataKey":"a"}}"#, None),
         ] {
             let request = decode("ConfigPublishRequest", json).expect("a request");
             assert_eq!(request.unsupported, feature, "{json}");

@@ -40,8 +40,19 @@ impl Form {
         if !parameters::is_form_type(content_type) {
             return Ok(Self::new(query.pairs()));
         }
-        let body = Parameters::parse(body)?;
-        Ok(Self::new(query.pairs().chain(body.pairs())))
+        let mut form = BTreeMap::new();
+        for (name, value) in query
+            .into_pairs()
+            .chain(Parameters::parse(body)?.into_pairs())
+        {
+            form.entry(name).or_insert(value);
+        }
+        Ok(Self(form))
+    }
+
+    /// The file that a multipart form has under a name.
+    pub fn file<'a>(content_type: &[u8], body: &'a [u8], name: &str) -> Option<&'a [u8]> {
+        multipart::file(multipart::boundary(content_type)?, body, name)
     }
 
     /// Sets a parameter, replacing any previous value.

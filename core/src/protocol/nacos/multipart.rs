@@ -19,14 +19,32 @@ pub(super) fn fields<'a>(
     body: &'a [u8],
 ) -> Result<Vec<(&'a str, &'a str)>, ParameterError> {
     let limit = limits::HTTP_PARAMETERS_MAX;
+    let fields = parse(boundary, body).and_then(|parts| {
+        let fields = parts.into_iter().filter(|part| !part.is_file);
+        fields
+            .map(|part| Some((part.name, std::str::from_utf8(part.value).ok()?)))
+            .collect::<Option<_>>()
+    });
     // The error repeats no part of the body, which may be a password.
-    parse(boundary, body).ok_or_else(|| {
+    fields.ok_or_else(|| {
         let expected = format!("the boundary of a complete form with at most {limit} UTF-8 fields");
         ParameterError::invalid("boundary", expected, boundary)
     })
 }
 
-fn parse<'a>(boundary: &str, body: &'a [u8]) -> Option<Vec<(&'a str, &'a str)>> {
+/// The content of the file with this field name.
+pub(super) fn file<'a>(boundary: &str, body: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    let mut parts = parse(boundary, body)?.into_iter();
+    Some(parts.find(|part| part.is_file && part.name == name)?.value)
+}
+
+struct FormPart<'a> {
+    name: &'a str,
+    is_file: bool,
+    value: &'a [u8],
+}
+
+fn parse<'a>(boundary: &str, body: &'a [u8]) -> Option<Vec<FormPart<'a>>> {
     if boundary.is_empty() || boundary.len() > BOUNDARY_BYTES_MAX {
         return None;
     }
@@ -40,19 +58,21 @@ fn parse<'a>(boundary: &str, body: &'a [u8]) -> Option<Vec<(&'a str, &'a str)>> 
         }
         let (part, after) = split(rest, &delimiter)?;
         let (head, value) = split(part, b"\r\n\r\n")?;
-        if let Some(name) = field_name(std::str::from_utf8(head).ok()?) {
-            fields.push((name, std::str::from_utf8(value).ok()?));
-        }
+        fields.extend(named_part(std::str::from_utf8(head).ok()?, value));
         rest = after;
     }
     None
 }
 
-fn field_name(head: &str) -> Option<&str> {
+fn named_part<'a>(head: &'a str, value: &'a [u8]) -> Option<FormPart<'a>> {
     let mut headers = head.lines().filter_map(|line| line.split_once(':'));
     let (_, disposition) =
         headers.find(|(name, _)| name.eq_ignore_ascii_case("content-disposition"))?;
-    attribute(disposition, "name").filter(|_| attribute(disposition, "filename").is_none())
+    Some(FormPart {
+        name: attribute(disposition, "name")?,
+        is_file: attribute(disposition, "filename").is_some(),
+        value,
+    })
 }
 
 fn attribute<'a>(attributes: &'a str, name: &str) -> Option<&'a str> {
@@ -80,6 +100,10 @@ mod tests {
         assert_eq!(boundary(b"Multipart/Form-Data; boundary=\"B\""), Some("B"));
         assert_eq!(boundary(b"text/plain; boundary=B"), None);
         assert_eq!(fields("B", BODY), Ok(vec![("a", "1\r\n2"), ("b", "")]));
+        assert_eq!(
+            ["f", "a"].map(|it| file("B", BODY, it)),
+            [Some(&b"\xff"[..]), None]
+        );
     }
 
     #[test]

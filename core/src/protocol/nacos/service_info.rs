@@ -88,7 +88,8 @@ pub struct NacosHost<'a> {
     /// Health after the protection threshold is applied.
     pub healthy: bool,
     enabled: bool,
-    ephemeral: bool,
+    /// Whether the instance ends with its client.
+    pub ephemeral: bool,
     /// Cluster within the service.
     pub cluster_name: Cow<'a, str>,
     /// `group@@service`.

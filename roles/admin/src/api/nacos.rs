@@ -209,6 +209,7 @@ fn connection(row: &ConnectionRow) -> Value {
             "lastActiveTime": row.last_received_ms,
             "appName": app(row),
             "tenant": label("tenant"),
+            "namespaceId": label("tenant"),
             "labels": labels,
             "sdkSource": label("source") != "cluster",
             "clusterSource": label("source") == "cluster",
@@ -216,13 +217,19 @@ fn connection(row: &ConnectionRow) -> Value {
     })
 }
 
-/// The Nacos name of a service.
+/// The Nacos name of a service. Here and below, a field has its names of both version 2 and version 3.
 fn service(id: &DataInfoId) -> Value {
     let namespace = match id.instance_id() {
         DEFAULT_INSTANCE_ID => "public",
         namespace => namespace,
     };
-    json!({ "namespace": namespace, "group": id.group(), "serviceName": id.data_id() })
+    json!({
+        "namespace": namespace,
+        "namespaceId": namespace,
+        "group": id.group(),
+        "groupName": id.group(),
+        "serviceName": id.data_id(),
+    })
 }
 
 /// A client entry. Registration rows have no connection id, so the id's timestamp is 0; lookups
@@ -243,21 +250,27 @@ fn publisher(view: NacosView, row: &PublisherRow) -> Value {
         // A publisher of another protocol, whose data is not a Nacos instance.
         return service(&registration.data_info_id);
     };
+    let mut client = of_client(registration.address, &ip, port);
+    client["clusterName"] = json!(cluster);
     if view == NacosView::PublishersOf {
-        return of_client(registration.address, ip, port);
+        return client;
     }
     let mut published = service(&registration.data_info_id);
     published["registeredInstance"] = json!({ "ip": ip, "port": port, "cluster": cluster });
+    published["publisherInfo"] = client;
     published
 }
 
 fn subscriber(view: NacosView, row: &RegistrationRow) -> Value {
     let address = canonical(row.address);
+    let mut client = of_client(address, address.ip(), address.port());
+    (client["appName"], client["address"]) = (json!(row.app), json!(address));
     if view == NacosView::SubscribersOf {
-        return of_client(address, address.ip(), address.port());
+        return client;
     }
     let mut subscribed = service(&row.data_info_id);
-    subscribed["subscriberInfo"] = json!({ "app": row.app, "addr": address.to_string() });
+    (client["app"], client["addr"]) = (json!(row.app), json!(address));
+    subscribed["subscriberInfo"] = client;
     subscribed
 }
 
@@ -268,9 +281,9 @@ async fn members(node: &dyn AdminNode, call: &ApiCall) -> Result<Value, ApiError
     let total = counts.iter().copied().fold(0, u64::saturating_add);
     let average = total as f64 / counts.len().max(1) as f64;
     let detail = clients.iter().filter_map(|(address, count)| {
-        let count = (*count)?.to_string();
-        let metric = json!({ "conCount": count, "sdkConCount": count });
-        Some(json!({ "address": address, "metric": metric }))
+        let text = (*count)?.to_string();
+        let metric = json!({ "conCount": text, "sdkConCount": text });
+        Some(json!({ "address": address, "metric": metric, "conCount": count, "sdkConCount": count }))
     });
     Ok(json!({
         "detail": detail.collect::<Vec<_>>(),
@@ -279,7 +292,7 @@ async fn members(node: &dyn AdminNode, call: &ApiCall) -> Result<Value, ApiError
         "completed": counts.len() == clients.len(),
         "max": counts.iter().max(),
         "min": counts.iter().min(),
-        "avg": average.round(),
+        "avg": average.round() as u64,
         "threshold": average * (1.0 + LOADER_FACTOR),
         "total": total,
     }))

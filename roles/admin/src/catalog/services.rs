@@ -12,7 +12,7 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::tools::services::ServiceView;
 use rollcall_core::protocol::nacos::tools::targets::TargetGroup;
 use rollcall_core::protocol::nacos::tools::{
-    NamePattern, ToolApi, grouped_name, instance_id, namespace_name,
+    NacosPage, NamePattern, ToolApi, grouped_name, instance_id, namespace_name,
 };
 use rollcall_core::protocol::nacos::{Instance, ServiceSettings, service_info};
 use rollcall_core::query::names::{ByName, NameQuery, ServiceContent};
@@ -182,7 +182,12 @@ pub(super) async fn instances(
     match api {
         ToolApi::V1 => context.object(&fields, "list", rows).await,
         ToolApi::V2 => context.object(&fields, "instances", rows).await,
-        ToolApi::V3 => context.list(rows).await,
+        ToolApi::V3 if search.page == NacosPage::ALL => context.list(rows).await,
+        ToolApi::V3 => {
+            context
+                .object(&search.page.v3_fields(instances.len()), "pageItems", rows)
+                .await
+        }
     }
 }
 

@@ -66,7 +66,7 @@ fn moving_clients_needs_permission() {
     assert_eq!(port.get(&one).body, "success");
     let to = "redirectAddress=10.0.0.2:8848";
     let some = format!("/nacos/v3/admin/core/loader/reloadCurrent?count=0&{to}");
-    assert_eq!(port.post(&some, "").body, "success");
+    assert_eq!(port.post(&some, "").json()["data"], "success");
     let remote = TestPort::of(&node, SESSION).between("10.0.0.9:1", "10.0.0.1:9603");
     assert_eq!(remote.get(&one).status, StatusCode::FORBIDDEN);
 
@@ -125,4 +125,5 @@ fn the_cluster_view_counts_the_clients_of_each_node() {
         cluster["detail"][0]["metric"]["conCount"],
         cluster["total"].to_string()
     );
+    assert_eq!(cluster["detail"][0]["conCount"], cluster["total"]);
 }

@@ -18,7 +18,9 @@ use rollcall_core::gateway::probes::ClusterPorts;
 use rollcall_core::gateway::stored::StoredChange;
 use rollcall_core::gateway::{Caller, Grant, Refusal};
 use rollcall_core::history::HistoryFilter;
-use rollcall_core::meta::config::{ConfigCommand, ConfigKey, ConfigStore};
+use rollcall_core::meta::config::{
+    ConfigCommand, ConfigKey, ConfigStore, ConfigVersion, KeptAttributes, VersionPage, VersionQuery,
+};
 use rollcall_core::meta::overrides::{EffectiveInstance, Ending, OverrideChange};
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeCore, NodeId};
@@ -27,6 +29,7 @@ use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::protocol::nacos::{Form, InstanceFilter};
 use rollcall_core::query::{AdminCommand, Query, QueryResult};
 use rollcall_core::session::core_message::CoreMessage;
+use rollcall_core::support::transfer_memory::TransferReservation;
 use serde::{Deserialize, Serialize};
 
 use super::client_move::ClientMove;
@@ -176,7 +179,11 @@ pub enum ControlRequest {
     /// Change a persistent instance or the settings of a service.
     Store(Box<StoreRequest>),
     /// Change a configuration entry for a caller that may write it.
-    Config(Box<(Caller, ConfigCommand)>),
+    Config(Box<ClientConfigWrite>),
+    /// List the versions of a configuration entry.
+    ConfigVersions(Box<VersionQuery>),
+    /// Read the version with this id.
+    ConfigVersion(u64),
     /// Find the ports of all nodes.
     ClusterPorts,
     /// Report which nodes can serve clients.
@@ -206,6 +213,10 @@ pub enum ControlResponse {
     Store(Result<(), Refusal>),
     /// Whether the entry was written, or why not.
     Config(Result<ConfigOutcome, Refusal>),
+    /// One page of versions.
+    ConfigVersions(Result<VersionPage, Refusal>),
+    /// The version, unless it has expired.
+    ConfigVersion(Result<Option<Box<ConfigVersion>>, Refusal>),
     /// The ports, as far as they are known.
     ClusterPorts(ClusterPorts),
     /// The readiness of this node and its peers.
@@ -218,6 +229,19 @@ pub enum ControlResponse {
     Instances(Result<Vec<EffectiveInstance>, Refusal>),
     /// The JSON of the entries, or why there is none.
     History(Result<String, String>),
+}
+
+/// A change of configuration entries that the guard has allowed.
+#[derive(Debug)]
+pub struct ClientConfigWrite {
+    /// The client that requests the change.
+    pub caller: Caller,
+    /// The change.
+    pub command: ConfigCommand,
+    /// The attributes that the client has omitted.
+    pub kept: KeptAttributes,
+    /// Held until the write has ended, even if the client is gone.
+    pub memory: TransferReservation,
 }
 
 /// The first services of a group.

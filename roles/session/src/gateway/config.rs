@@ -2,26 +2,35 @@
 //!
 //! Reads use this node's replica, so they need no leader. The control executor carries out writes.
 
+mod archives;
+mod history;
 mod listeners;
 
 use std::cell::{Cell, Ref, RefCell};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_base::runtime::config_feed::ConfigFeed;
-use rollcall_base::runtime::messages::{ControlRequest, ControlResponse};
+use rollcall_base::runtime::messages::{ClientConfigWrite, ControlRequest, ControlResponse};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::config::{self, ConfigOutcome, ConfigSearch};
 use rollcall_core::gateway::{Caller, ConfigGrant, Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::meta::config::{ConfigCommand, ConfigEntry, ConfigKey, ConfigStore};
+use rollcall_core::meta::config::{
+    ConfigCommand, ConfigEntry, ConfigKey, ConfigStore, KeptAttributes,
+};
 use rollcall_core::protocol::nacos::config::{ConfigName, ConfigPublish};
 use rollcall_core::protocol::nacos::request::ServicePage;
+use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use super::Gateway;
 use super::control::no_response;
+use super::permit::RequestQueue;
+use super::{Gateway, off_core_if_large};
 use listeners::ListenerDriver;
+
+pub(crate) use archives::{ImportOutcome, ImportUpload};
 
 /// The configuration entries as one core serves them.
 pub(super) struct ServedConfigs {
@@ -31,6 +40,7 @@ pub(super) struct ServedConfigs {
     listeners: ListenerDriver,
     /// The content of the writes that wait or run.
     write_bytes: Cell<usize>,
+    archives: Rc<RequestQueue>,
 }
 
 impl ServedConfigs {
@@ -40,6 +50,10 @@ impl ServedConfigs {
             store: RefCell::default(),
             listeners: ListenerDriver::default(),
             write_bytes: Cell::default(),
+            archives: RequestQueue::new(
+                "exports and imports",
+                limits::CONFIG_ARCHIVES_PER_CORE_MAX,
+            ),
         }
     }
 
@@ -112,7 +126,7 @@ impl Gateway {
         permission: Permission,
         name: &ConfigName,
     ) -> Result<ConfigKey, Refusal> {
-        let key = config::key_of(name)?;
+        let key = config::key_in(&self.configs.current(), name)?;
         self.guard.borrow().check_config(grant, permission, &key)?;
         Ok(key)
     }
@@ -125,10 +139,12 @@ impl Gateway {
         name: &ConfigName,
     ) -> Result<Option<Arc<ConfigEntry>>, Refusal> {
         let store = self.configs.current();
-        if !store.is_used() {
-            return config::key_of(name).map(|_| None);
+        let key = config::key_in(&store, name)?;
+        if store.is_used() {
+            self.guard
+                .borrow()
+                .check_config(grant, Permission::ReadConfig, &key)?;
         }
-        let key = self.authorize_config(grant, Permission::ReadConfig, name)?;
         Ok(store.get(&key).cloned())
     }
 
@@ -137,6 +153,7 @@ impl Gateway {
         &self,
         caller: &Caller,
         search: &ConfigSearch<'_>,
+        is_selected: impl Fn(&ConfigKey) -> bool,
         page: ServicePage,
     ) -> Result<FoundConfigs, Refusal> {
         let grant = self.config_grant(caller);
@@ -147,7 +164,7 @@ impl Gateway {
         let (mut count, mut entries, mut slice_bytes) = (0, Vec::new(), 0);
         for entry in search.candidates(&store) {
             let is_visible = guard.covers_config(&grant, Permission::ReadConfig, entry.key());
-            if is_visible && search.matches(entry) {
+            if is_visible && search.matches(entry) && is_selected(entry.key()) {
                 count += 1;
                 if count > skipped && entries.len() < page.size {
                     entries.push(Arc::clone(entry));
@@ -163,17 +180,31 @@ impl Gateway {
     }
 
     /// Creates or replaces an entry. Returns when that is durable, and visible on this node.
+    /// `checks_names` applies only to a new entry, so that every stored one can be changed.
     pub(crate) async fn publish_config(
         &self,
         caller: &Caller,
         publish: ConfigPublish,
+        checks_names: bool,
     ) -> Result<ConfigOutcome, Refusal> {
         let grant = self.config_grant(caller);
         let key = self.authorize_config(&grant, Permission::WriteConfig, &publish.name)?;
-        let bytes = publish.content.len();
-        let command = config::put_command(key, publish, Clock::now().wall_ms)?;
+        if checks_names
+            && let Err(error) = key.check_strict()
+            && self.configs.current().get(&key).is_none()
+        {
+            let message = format!("{error}, unless [nacos] check_names is false");
+            return Err(Refusal::new(RefusalKind::Malformed, message));
+        }
+        let (bytes, kept) = (publish.content.len(), config::kept_by(&publish));
         let _reserved = ReservedBytes::new(&self.configs.write_bytes, bytes)?;
-        self.write_config(caller, command).await
+        let memory = self
+            .reserve(TransferKind::Write, limits::TRANSFER_COPIES * bytes)
+            .await?;
+        let now_ms = Clock::now().wall_ms;
+        let command =
+            off_core_if_large(bytes, move || config::put_command(key, publish, now_ms)).await??;
+        self.write_config(caller, command, kept, memory).await
     }
 
     /// Removes an entry, if it exists.
@@ -184,17 +215,29 @@ impl Gateway {
     ) -> Result<ConfigOutcome, Refusal> {
         let grant = self.config_grant(caller);
         let key = self.authorize_config(&grant, Permission::WriteConfig, name)?;
-        self.write_config(caller, ConfigCommand::Remove { key })
-            .await
+        self.write_config(
+            caller,
+            ConfigCommand::Remove { key },
+            KeptAttributes::default(),
+            TransferReservation::default(),
+        )
+        .await
     }
 
     async fn write_config(
         &self,
         caller: &Caller,
         command: ConfigCommand,
+        kept: KeptAttributes,
+        memory: TransferReservation,
     ) -> Result<ConfigOutcome, Refusal> {
         let permit = self.control.config_permit(caller.peer.ip()).await?;
-        let request = ControlRequest::Config(Box::new((caller.clone(), command)));
+        let request = ControlRequest::Config(Box::new(ClientConfigWrite {
+            caller: caller.clone(),
+            command,
+            kept,
+            memory,
+        }));
         match self.control.exchange(permit, request).await? {
             ControlResponse::Config(outcome) => outcome,
             _ => Err(no_response()),

@@ -39,6 +39,11 @@ impl<'a> RoutedRequest<'a> {
         }
     }
 
+    /// Whether the path belongs to the console API of Nacos 3, which differs a little from its admin API.
+    pub(super) fn is_v3_console(&self) -> bool {
+        self.path.starts_with("/nacos/v3/console/")
+    }
+
     /// Renders a result in the request's API version.
     pub(super) fn respond(&self, result: NacosHttpResult) -> HttpResponse {
         self.call.response(result)

@@ -67,6 +67,7 @@ impl Nacos {
                     has_brackets: host.ip.starts_with('['),
                     weight: host.weight,
                     healthy: host.healthy,
+                    ephemeral: host.ephemeral,
                     enabled: true,
                     metadata: host.metadata.into_owned(),
                     ..requested
@@ -85,6 +86,7 @@ impl Nacos {
             "weight": instance.weight,
             "healthy": instance.healthy,
             "enabled": instance.enabled,
+            "ephemeral": instance.ephemeral,
             "instanceId": instance.id_in(&service),
             "metadata": instance.metadata,
         });

@@ -79,6 +79,7 @@ pub(super) static ROUTES: &[Route<NamingOperation>] = &[
     Route::new("PUT", INSTANCE_ADMIN, UPDATE),
     Route::new("DELETE", INSTANCE_ADMIN, DEREGISTER),
     Route::new("PUT", "/nacos/v3/admin/ns/instance/partial", UPDATE),
+    Route::new("PUT", "/nacos/v3/console/ns/instance", UPDATE),
     Route::new("PUT", "/nacos/v1/ns/instance/beat", HEARTBEAT),
     Route::new("PUT", "/nacos/v2/ns/instance/beat", HEARTBEAT),
     Route::new("PUT", "/nacos/v3/client/ns/instance/beat", HEARTBEAT),

@@ -68,6 +68,19 @@ impl Nacos {
         Ok(NacosHttpResult::ok())
     }
 
+    /// Sets the health check of a cluster. Its metadata is not stored, and must not replace that of the service.
+    pub(super) async fn edit_cluster(
+        &self,
+        request: &RoutedRequest<'_>,
+    ) -> Result<NacosHttpResult, Refusal> {
+        let form = &request.form.clone().with("metadata", "");
+        self.edit_service(&FormRequest {
+            form,
+            ..request.form_request()
+        })
+        .await
+    }
+
     /// Removes the settings of a service that has no instances. An operator whose key cannot see the
     /// instances removes them regardless.
     pub(super) async fn remove_service(

@@ -66,6 +66,7 @@ impl Nacos {
         let (query, wrapper) = match operation {
             CreateService => return respond(self.create_service(request).await?),
             EditService => return respond(self.edit_service(&request.form_request()).await?),
+            EditCluster => return respond(self.edit_cluster(request).await?),
             RemoveService => return respond(self.remove_service(&request.form_request()).await?),
             ListServices => return respond(self.list_services(request).await?),
             ListSelectors => return Ok(rest.value(&json!(["none"]))),
@@ -80,6 +81,7 @@ impl Nacos {
             CreateNamespace | EditNamespace | RemoveNamespace => {
                 return self.change_namespace(operation, request).await;
             }
+            CheckNamespace if request.is_v3_console() => return self.has_namespace(request).await,
             ReadNamespaces | GetNamespace | CheckNamespace => {
                 // Any caller sees the default namespace.
                 let (query, wrapper) = namespaces::read(operation, form, api)?;
@@ -88,7 +90,10 @@ impl Nacos {
             GetService => (CatalogQuery::Service(queries::service(form)?), plain),
             CatalogService => (CatalogQuery::CatalogService(queries::service(form)?), plain),
             CatalogServices => (queries::services(form, api)?, plain),
-            CatalogInstances => (queries::instances(form, api)?, plain),
+            CatalogInstances => (
+                queries::instances(form, api, request.is_v3_console())?,
+                plain,
+            ),
             SearchNames => (queries::names(form)?, plain),
             ListSubscribers => (queries::subscribers(form, api)?, plain),
             ListTargets => {

@@ -1,11 +1,15 @@
-//! Commits clients' changes of configuration entries.
+//! Commits clients' changes of configuration entries, and reads their history.
 
 use rollcall_admin::{AdminNode, ProposalError, audit_change};
+use rollcall_base::runtime::messages::ClientConfigWrite;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::config::ConfigOutcome;
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::meta::MetaRefusal;
-use rollcall_core::meta::config::{ConfigAuthor, ConfigCommand, ConfigRefusal, ConfigWrite};
+use rollcall_core::meta::config::{
+    ConfigAuthor, ConfigCommand, ConfigRefusal, ConfigVersion, ConfigWrite, VersionPage,
+    VersionQuery,
+};
 
 use super::Control;
 
@@ -13,18 +17,28 @@ impl Control {
     /// Commits a write that the guard has allowed. An operator's change also counts as an admin change.
     pub(super) async fn write_for_client(
         &self,
-        caller: Caller,
-        command: ConfigCommand,
+        write: ClientConfigWrite,
     ) -> Result<ConfigOutcome, Refusal> {
+        let ClientConfigWrite {
+            caller,
+            command,
+            kept,
+            memory: _memory,
+        } = write;
         let is_audited = caller.is_operator && AccessKey::any_exists(&self.settings.state());
         let audited = is_audited.then(|| describe(&command));
+        let keyless = if is_audited { "operator" } else { "" };
         let author = ConfigAuthor {
-            name: caller.principal.as_ref().map_or("", |it| &it.name).into(),
+            name: caller
+                .principal
+                .as_ref()
+                .map_or(keyless, |it| &it.name)
+                .into(),
             address: Some(caller.peer.ip().to_canonical()),
             protocol: caller.protocol.as_str().into(),
         };
         match self
-            .write_config(ConfigWrite::new(command, author, self.wall_ms()))
+            .write_config(ConfigWrite::new(command, author, self.wall_ms()).keeping(kept))
             .await
         {
             Ok(outcome) => {
@@ -40,9 +54,31 @@ impl Control {
                 ConfigRefusal::Conflict => Ok(ConfigOutcome::Conflict),
                 refusal => Err(refusal.into()),
             },
-            Err(error) => Err(Refusal::new(RefusalKind::Unavailable, error.to_string())),
+            Err(error) => Err(unavailable(error)),
         }
     }
+
+    pub(super) async fn versions_for_client(
+        &self,
+        query: VersionQuery,
+    ) -> Result<VersionPage, Refusal> {
+        self.config_versions(query).await.map_err(unavailable)
+    }
+
+    pub(super) async fn version_for_client(
+        &self,
+        id: u64,
+    ) -> Result<Option<Box<ConfigVersion>>, Refusal> {
+        Ok(self
+            .config_version(id)
+            .await
+            .map_err(unavailable)?
+            .map(Box::new))
+    }
+}
+
+fn unavailable(error: impl ToString) -> Refusal {
+    Refusal::new(RefusalKind::Unavailable, error.to_string())
 }
 
 /// How the audit log names an operator on a client port.
@@ -58,6 +94,12 @@ pub(super) fn audited_name(caller: &Caller) -> String {
 fn describe(command: &ConfigCommand) -> (&'static str, String) {
     let action = match command {
         ConfigCommand::Remove { .. } => "remove config entry",
+        ConfigCommand::PutAll { entries, .. } => {
+            return (
+                "import config entries",
+                format!("entries={}", entries.len()),
+            );
+        }
         _ => "publish config entry",
     };
     let params = command.keys().map(|key| {

@@ -29,8 +29,13 @@ impl Control {
             }
             ControlRequest::Store(request) => ControlResponse::Store(self.store(*request).await),
             ControlRequest::Config(request) => {
-                let (caller, command) = *request;
-                ControlResponse::Config(self.write_for_client(caller, command).await)
+                ControlResponse::Config(self.write_for_client(*request).await)
+            }
+            ControlRequest::ConfigVersions(query) => {
+                ControlResponse::ConfigVersions(self.versions_for_client(*query).await)
+            }
+            ControlRequest::ConfigVersion(id) => {
+                ControlResponse::ConfigVersion(self.version_for_client(id).await)
             }
             ControlRequest::ClusterPorts => {
                 ControlResponse::ClusterPorts(self.cluster_ports().await)

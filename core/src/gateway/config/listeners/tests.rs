@@ -196,7 +196,7 @@ impl Fleet {
         let id = ListenerId::Poll(below(4) as u64);
         let data_id = ["a", "b", "c"][below(3)];
         let name = name(data_id, ["", "public"][below(2)]);
-        let key = ListenKey::of(&name).expect("a valid name");
+        let key = ListenKey::of(&ConfigStore::default(), &name).expect("a valid name");
         let content = ["", "1", "2", "3"][below(4)];
         match below(20) {
             0..4 => self.listen(id, key),

@@ -77,21 +77,50 @@ pub struct QueriedConfig<'a> {
     pub content_type: &'a str,
     /// The time of the last change, in Unix milliseconds.
     pub last_modified: u64,
+    /// The data key of an encrypted entry, or an empty text.
+    pub encrypted_data_key: &'a str,
 }
 
 impl QueriedConfig<'_> {
-    /// Encodes the fields and the closing brace of the response.
-    pub fn encode(&self) -> Bytes {
-        let json = serde_json::to_vec(self).expect("strings and numbers always serialize to JSON");
-        Bytes::from(json).slice(1..)
+    /// An upper bound of the encoded size.
+    pub fn encoded_bytes_max(&self) -> usize {
+        /// The names of the fields, and the time.
+        const FIXED_BYTES: usize = 128;
+        let width = |byte| match byte {
+            b'"' | b'\\' | b'\n' | b'\r' | b'\t' => 2,
+            ..b' ' => 6,
+            _ => 1,
+        };
+        let texts = [
+            self.content,
+            self.md5,
+            self.content_type,
+            self.encrypted_data_key,
+        ];
+        FIXED_BYTES
+            + texts
+                .into_iter()
+                .flat_map(str::bytes)
+                .map(width)
+                .sum::<usize>()
+    }
+
+    /// Encodes a comma, the fields and the closing brace of the response, into a buffer of this capacity.
+    pub fn encode(&self, capacity: usize) -> Vec<u8> {
+        let mut json = Vec::with_capacity(capacity);
+        serde_json::to_writer(&mut json, self)
+            .expect("strings and numbers always serialize to JSON");
+        json[0] = b',';
+        json
     }
 }
 
 /// Encodes the response to a query, from the result of [`QueriedConfig::encode`].
 pub fn queried(request_id: &str, entry: Bytes) -> GrpcMessage {
-    let mut text = br#"{"resultCode":200,"errorCode":0,"success":true,"message":"","beta":false,"encryptedDataKey":"","requestId":"#.to_vec();
+    let mut text =
+        br#"{"resultCode":200,"errorCode":0,"success":true,"message":"","beta":false,"requestId":"#
+            .to_vec();
     serde_json::to_writer(&mut text, request_id).expect("a string always serializes to JSON");
-    text.push(b',');
     GrpcMessage::new(ConfigResponseKind::Query.name(), &text, entry)
 }
 
@@ -133,12 +162,15 @@ mod tests {
             md5: "m",
             content_type: "yaml",
             last_modified: 7,
+            encrypted_data_key: "k",
         };
 
-        let response = body(&queried("\"1", entry.encode()));
+        let response = body(&queried("\"1", entry.encode(0).into()));
 
         assert_eq!(response["content"], entry.content);
         assert_eq!(response["requestId"], "\"1");
+        assert_eq!(response["encryptedDataKey"], "k");
+        assert!(entry.encode(0).len() <= entry.encoded_bytes_max());
         assert_eq!(response["lastModified"], 7);
         assert_eq!(response.get("tag"), None);
     }

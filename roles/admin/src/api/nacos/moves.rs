@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use rollcall_base::http::params::{self, Params};
-use rollcall_base::http::reply::{ApiError, text};
+use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::runtime::client_move::{ClientMove, MoveTarget, Redirect};
 use rollcall_core::meta::balance::{Transfers, plan_transfers};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::NodeId;
 use rollcall_io::http::HttpResponse;
+use serde_json::json;
 
 use super::{LOADER_FACTOR, client};
 use crate::api::ApiCall;
@@ -51,16 +52,31 @@ pub(crate) async fn move_clients(
             ClientMove::exactly(vec![Redirect { to, fraction }])
         }
         NacosMove::ToShare => {
-            let factor = param("loaderFactor").map_or(Ok(LOADER_FACTOR), loader_factor)?;
+            let factor = param("loaderFactor")
+                .or(param("loaderFactorStr"))
+                .map_or(Ok(LOADER_FACTOR), loader_factor)?;
             let is_done = match node.cluster() {
                 Some(cluster) => balance_cluster(node, &cluster, factor).await,
                 None => true,
             };
-            return Ok(text(if is_done { "Ok" } else { "Fail" }));
+            return Ok(respond(call, is_done.then_some("Ok").ok_or("Fail")));
         }
     };
     node.move_clients(request);
-    Ok(text("success"))
+    Ok(respond(call, Ok("success")))
+}
+
+/// Version 2 has the bare word, and version 3 an envelope.
+fn respond(call: &ApiCall, result: Result<&'static str, &'static str>) -> HttpResponse {
+    let (code, message, word) = match result {
+        Ok(word) => (0, "success", word),
+        Err(word) => (30_000, "server error", word),
+    };
+    if call.request.head.uri.path().starts_with("/nacos/v3/") {
+        reply::json(&json!({"code": code, "message": message, "data": word}))
+    } else {
+        reply::text(word)
+    }
 }
 
 /// Parses a number, also in Java's form `0.1f`.

@@ -176,9 +176,10 @@ impl Gateway {
         caller: &Caller,
         listened: &[ListenedConfig],
     ) -> Result<ListenRequest, Refusal> {
+        let store = self.configs();
         let keys = listened
             .iter()
-            .filter_map(|it| ListenKey::of(&it.name).ok());
+            .filter_map(|it| ListenKey::of(&store, &it.name).ok());
         self.configs.feed.listen(keys.map(|it| it.key));
         ListenRequest::new(
             caller,
@@ -217,9 +218,10 @@ impl Gateway {
     }
 
     pub(crate) fn unlisten_configs(&self, id: ConnectId, listened: &[ListenedConfig]) {
+        let store = self.configs();
         let keys = listened
             .iter()
-            .filter_map(|it| ListenKey::of(&it.name).ok());
+            .filter_map(|it| ListenKey::of(&store, &it.name).ok());
         self.update_listeners(|table| {
             keys.for_each(|key| table.unlisten(ListenerId::Stream(id), &key));
         });

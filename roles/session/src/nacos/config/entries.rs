@@ -16,10 +16,13 @@ use crate::nacos::Nacos;
 use crate::nacos::http::RoutedRequest;
 use crate::nacos::versions::{ApiVersion, NacosHttpResult};
 
-use super::responses::{coded_response, success_response, summary, text_response, uncached};
+use super::json_body::JsonBody;
+use super::responses::{
+    RESOURCE_NOT_FOUND, coded_response, success_response, summary, text_response, uncached,
+    unless_empty,
+};
 use super::{CONFLICT, ConfigOperation, NOT_FOUND, parameters};
 
-const RESOURCE_NOT_FOUND: (u32, &str) = (20_004, "resource not found");
 const RESOURCE_CONFLICT: (u32, &str) = (20_005, "resource conflict");
 
 /// A missing entry and a failed compare-and-set are ordinary results, so they are not counted as
@@ -33,64 +36,88 @@ impl Nacos {
         self.gateway.read_config(&grant, &parameters::name(request))
     }
 
-    pub(super) fn get_config(&self, request: &RoutedRequest<'_>) -> Result<HttpResponse, Refusal> {
-        let not_found = StatusCode::NOT_FOUND;
-        Ok(uncached(
-            match (request.call.version(), self.find_config(request)?) {
-                (ApiVersion::V1, None) => text_response(not_found, format!("{NOT_FOUND}\n")),
-                (ApiVersion::V2, None) => {
-                    coded_response(not_found, RESOURCE_NOT_FOUND, Some(NOT_FOUND))
-                }
-                (ApiVersion::V3, None) => coded_response(StatusCode::OK, RESOURCE_NOT_FOUND, None),
-                (ApiVersion::V1, Some(entry)) => {
-                    let content = Arc::<[u8]>::from(Arc::clone(entry.content()));
-                    with_headers(
-                        text_response(StatusCode::OK, Bytes::from_owner(content)),
-                        &entry,
-                    )
-                }
-                (ApiVersion::V2, Some(entry)) => {
-                    with_headers(success_response(&Value::from(&**entry.content())), &entry)
-                }
-                (ApiVersion::V3, Some(entry)) => success_response(&json!({
+    pub(super) async fn get_config(
+        &self,
+        request: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, Refusal> {
+        let (api, not_found) = (request.call.version(), StatusCode::NOT_FOUND);
+        let Some(entry) = self.find_config(request)? else {
+            return Ok(uncached(match api {
+                ApiVersion::V1 => text_response(not_found, format!("{NOT_FOUND}\n")),
+                ApiVersion::V2 => coded_response(not_found, RESOURCE_NOT_FOUND, Some(NOT_FOUND)),
+                ApiVersion::V3 => coded_response(StatusCode::OK, RESOURCE_NOT_FOUND, None),
+            }));
+        };
+        let content = Arc::clone(entry.content());
+        let response = match api {
+            ApiVersion::V1 => uncached(text_response(
+                StatusCode::OK,
+                Bytes::from_owner(Arc::<[u8]>::from(content)),
+            )),
+            ApiVersion::V2 => {
+                JsonBody::respond(true, async move |out| out.string(&content).await).await?
+            }
+            ApiVersion::V3 => {
+                let fields = json!({
                     "resultCode": 200,
                     "errorCode": 0,
                     "success": true,
                     "message": null,
                     "requestId": null,
-                    "content": &**entry.content(),
                     "contentType": kind_of(&entry),
                     "md5": entry.md5(),
                     "lastModified": entry.modified_ms(),
-                    "encryptedDataKey": "",
+                    "encryptedDataKey": entry.data_key(),
                     "tag": null,
                     "beta": false,
-                })),
-            },
-        ))
+                });
+                return with_content(api, fields, content).await;
+            }
+        };
+        Ok(with_headers(response, &entry))
     }
 
-    pub(super) fn describe_config(
+    pub(super) async fn describe_config(
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
         let api = request.call.version();
-        let fields = self.find_config(request)?.map(|entry| {
-            let mut fields = summary(api, &entry);
-            fields["content"] = Value::from(&**entry.content());
-            fields["desc"] = Some(entry.description()).filter(|it| !it.is_empty()).into();
-            fields["encryptedDataKey"] = "".into();
-            for unknown in ["createUser", "createIp", "configTags"] {
-                fields[unknown] = Value::Null;
-            }
-            fields
+        let Some(entry) = self.find_config(request)? else {
+            return Ok(uncached(match api {
+                ApiVersion::V1 => text_response(StatusCode::OK, ""),
+                _ if request.is_v3_console() => success_response(&Value::Null),
+                _ => coded_response(StatusCode::NOT_FOUND, RESOURCE_NOT_FOUND, Some(NOT_FOUND)),
+            }));
+        };
+        let mut fields = summary(api, &entry);
+        fields["encryptedDataKey"] = entry.data_key().into();
+        for unknown in ["createUser", "createIp"] {
+            fields[unknown] = Value::Null;
+        }
+        with_content(api, fields, Arc::clone(entry.content())).await
+    }
+
+    pub(super) fn config_catalog(
+        &self,
+        request: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, Refusal> {
+        let data = self.find_config(request)?.map(|entry| {
+            json!({
+                "createTime": entry.created_ms(),
+                "modifyTime": entry.modified_ms(),
+                "desc": unless_empty(entry.description()),
+                "type": kind_of(&entry),
+                "configTags": unless_empty(entry.tags()),
+                "createUser": null,
+                "createIp": null,
+                "use": null,
+                "effect": null,
+                "schema": null,
+            })
         });
-        Ok(uncached(match (api, fields) {
-            (ApiVersion::V1, Some(fields)) => reply::json(&fields),
-            (ApiVersion::V1, None) => text_response(StatusCode::OK, ""),
-            (_, Some(fields)) => success_response(&fields),
-            (_, None) => coded_response(StatusCode::NOT_FOUND, RESOURCE_NOT_FOUND, Some(NOT_FOUND)),
-        }))
+        Ok(uncached(reply::json(
+            &json!({"code": 200, "message": null, "data": data}),
+        )))
     }
 
     /// Publishes or removes an entry.
@@ -102,7 +129,11 @@ impl Nacos {
         let (gateway, caller) = (&self.gateway, request.caller);
         let outcome = if operation == ConfigOperation::Publish {
             gateway
-                .publish_config(caller, parameters::publish(request))
+                .publish_config(
+                    caller,
+                    parameters::publish(request),
+                    self.checks_names.get(),
+                )
                 .await?
         } else {
             gateway
@@ -120,14 +151,26 @@ impl Nacos {
     }
 }
 
+async fn with_content(
+    api: ApiVersion,
+    fields: Value,
+    content: Arc<str>,
+) -> Result<HttpResponse, Refusal> {
+    JsonBody::respond(api != ApiVersion::V1, async move |out| {
+        out.object(&fields, &[("content", &content)]).await
+    })
+    .await
+}
+
 fn with_headers(mut response: HttpResponse, entry: &ConfigEntry) -> HttpResponse {
     let modified = http_date(entry.modified_ms());
     let headers = [
         ("content-md5", entry.md5()),
         ("config-type", kind_of(entry)),
         ("last-modified", &modified),
+        ("encrypted-data-key", entry.data_key()),
     ];
-    for (name, value) in headers {
+    for (name, value) in headers.into_iter().filter(|(_, value)| !value.is_empty()) {
         // A format that an operator has set need not be a valid header value.
         if let Ok(value) = HeaderValue::from_str(value) {
             response.headers_mut().insert(name, value);

@@ -1,23 +1,18 @@
 //! Maps the gRPC calls of the configuration service onto the gateway.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use rollcall_base::config::redaction::redact_echo;
-use rollcall_core::gateway::config::{ConfigOutcome, kind_of, unsupported};
+use rollcall_core::gateway::config::{ConfigOutcome, unsupported};
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::meta::config::{ConfigEntry, ConfigKey};
 use rollcall_core::protocol::nacos::GrpcMessage;
-use rollcall_core::protocol::nacos::config::response::{self, ConfigResponseKind, QueriedConfig};
+use rollcall_core::protocol::nacos::config::response::{self, ConfigResponseKind};
 use rollcall_core::protocol::nacos::config::{ConfigAction, ConfigName, ConfigRequest};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use crate::gateway::GrpcClient;
+use crate::gateway::{GrpcClient, no_memory};
 use crate::nacos::Nacos;
 
 use super::{CONFLICT, NOT_FOUND};
@@ -25,44 +20,8 @@ use super::{CONFLICT, NOT_FOUND};
 /// The Nacos error codes of a missing entry, and of any failure without its own code.
 const NOT_FOUND_CODE: u16 = 300;
 const FAILURE_CODE: u16 = 500;
-/// How often a query checks whether its client has read the earlier responses.
+/// How often a query checks whether its client has read the earlier responses, and the node has memory.
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(2);
-
-/// The encoded entries that were queried lately. All listeners fetch an entry right after its change.
-#[derive(Default)]
-pub(in crate::nacos) struct QueryCache {
-    encoded: RefCell<BTreeMap<ConfigKey, (Arc<ConfigEntry>, Bytes)>>,
-    bytes: Cell<usize>,
-}
-
-impl QueryCache {
-    fn encode(&self, entry: Arc<ConfigEntry>) -> Bytes {
-        if let Some((known, encoded)) = self.encoded.borrow().get(entry.key())
-            && Arc::ptr_eq(known, &entry)
-        {
-            return encoded.clone();
-        }
-        let queried = QueriedConfig {
-            content: entry.content(),
-            md5: entry.md5(),
-            content_type: kind_of(&entry),
-            last_modified: entry.modified_ms(),
-        };
-        let encoded = queried.encode();
-        if self.bytes.get() + encoded.len() > limits::CONFIG_RESPONSE_CACHE_BYTES_MAX {
-            self.clear();
-        }
-        self.bytes.update(|bytes| bytes + encoded.len());
-        let mut cached = self.encoded.borrow_mut();
-        cached.insert(entry.key().clone(), (entry, encoded.clone()));
-        encoded
-    }
-
-    pub(in crate::nacos) fn clear(&self) {
-        self.encoded.take();
-        self.bytes.set(0);
-    }
-}
 
 impl Nacos {
     /// Handles a call. A refusal gets the response type of its request.
@@ -119,7 +78,11 @@ impl Nacos {
                 gateway.unlisten_configs(connection.id, &listened);
                 return Ok(response::listened(request_id, &[]));
             }
-            ConfigAction::Publish(publish) => gateway.publish_config(caller, *publish).await?,
+            ConfigAction::Publish(publish) => {
+                gateway
+                    .publish_config(caller, *publish, self.checks_names.get())
+                    .await?
+            }
             ConfigAction::Remove(name) => gateway.remove_config(caller, &name).await?,
         };
         Ok(match outcome {
@@ -137,17 +100,34 @@ impl Nacos {
     ) -> Result<GrpcMessage, Refusal> {
         let grant = self.gateway.config_grant(caller);
         let until = Clock::monotonic() + limits::CONFIG_QUERY_WAIT;
-        while !connection.outbox.has_room_for_response() {
+        loop {
+            let has_room = connection.outbox.has_room_for_response();
+            if has_room {
+                let Some(entry) = self.gateway.read_config(&grant, name)? else {
+                    return Ok(ConfigResponseKind::Query.failed(
+                        request_id,
+                        NOT_FOUND_CODE,
+                        NOT_FOUND,
+                    ));
+                };
+                if let Some(encoded) = self
+                    .config_queries
+                    .try_encode(entry, &self.gateway.transfer_memory)
+                    .await?
+                {
+                    return Ok(response::queried(request_id, encoded));
+                }
+            }
             if Clock::monotonic() >= until || connection.outbox.is_closed() {
                 let message = "the client has not read its earlier responses; retry";
-                return Err(Refusal::new(RefusalKind::Busy, message));
+                return Err(if has_room {
+                    no_memory()
+                } else {
+                    Refusal::new(RefusalKind::Busy, message)
+                });
             }
             rt::sleep(ROOM_CHECK_INTERVAL).await;
         }
-        Ok(match self.gateway.read_config(&grant, name)? {
-            Some(entry) => response::queried(request_id, self.config_queries.encode(entry)),
-            None => ConfigResponseKind::Query.failed(request_id, NOT_FOUND_CODE, NOT_FOUND),
-        })
     }
 }
 

@@ -1,37 +1,42 @@
-//! Lists configuration entries over HTTP. A page can hold all content, so it is encoded while it is
-//! sent.
+//! Lists configuration entries over HTTP.
 
-use std::mem;
-use std::sync::Arc;
+use std::rc::Rc;
 
-use rollcall_base::http::reply;
+use rollcall_core::gateway::Refusal;
 use rollcall_core::gateway::config::{ConfigFilter, ConfigSearch};
-use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
-use rollcall_core::meta::config::ConfigEntry;
+use rollcall_core::meta::config::ConfigKey;
 use rollcall_core::protocol::nacos::request::ServicePage;
+use rollcall_core::support::transfer_memory::{TransferKind, TransferReservation};
 use rollcall_io::executor::rt;
-use rollcall_io::http::{HttpBody, HttpResponse, Sink};
+use rollcall_io::http::HttpResponse;
 use serde_json::Value;
 
+use crate::gateway::Gateway;
 use crate::nacos::Nacos;
-use crate::nacos::http::{RoutedRequest, malformed};
+use crate::nacos::http::RoutedRequest;
 use crate::nacos::versions::ApiVersion;
 
-use super::parameters::{group_parameter, namespace, text};
-use super::responses::{summary, uncached};
+use super::json_body::JsonBody;
+use super::parameters::{self, group_parameter, text};
+use super::responses::summary;
 
-/// The default number of entries on a page.
-const PAGE_SIZE: usize = 100;
-const ENVELOPE_START: &str = r#"{"code":0,"message":"success","data":"#;
+/// The page that has every entry.
+pub(super) const ALL: ServicePage = ServicePage {
+    number: 1,
+    size: usize::MAX,
+};
+/// The memory of a key with names of the usual length.
+const KEY_BYTES: usize = 2 * size_of::<ConfigKey>();
 
-/// A JSON array of entries, with the text around it.
+/// A page of entries. It has only their keys, so that a slow reader keeps no replaced content in memory.
 struct EntryList {
+    gateway: Rc<Gateway>,
     api: ApiVersion,
-    has_content: bool,
-    start: String,
-    entries: Vec<Arc<ConfigEntry>>,
-    end: &'static str,
+    /// The number of entries on all pages.
+    count: usize,
+    keys: Vec<ConfigKey>,
+    _memory: TransferReservation,
 }
 
 impl Nacos {
@@ -39,113 +44,102 @@ impl Nacos {
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let api = request.call.version();
-        let (kinds, content) = match api {
-            ApiVersion::V1 | ApiVersion::V2 => ("types", "config_detail"),
-            ApiVersion::V3 => ("type", "configDetail"),
+        let is_v3 = request.call.version() == ApiVersion::V3;
+        let (kinds, content) = if is_v3 {
+            ("type", "configDetail")
+        } else {
+            ("types", "config_detail")
         };
-        let search = ConfigSearch::new(ConfigFilter {
+        let filter = ConfigFilter {
             is_blur: request.form.value("search").is_none_or(|it| it == "blur"),
-            namespace: namespace(request),
+            namespace: self.namespace_of(request),
             group: text(request, group_parameter(request)),
             data_id: text(request, "dataId"),
             app: text(request, "appName"),
             kinds: text(request, kinds),
+            tags: parameters::tags(request).unwrap_or_default(),
             content: text(request, content),
-        })?;
-        let page = ServicePage {
-            number: positive(request, "pageNo", 1)?,
-            size: positive(request, "pageSize", PAGE_SIZE)?,
         };
-        let found = self
-            .gateway
-            .search_configs(request.caller, &search, page)
-            .await?;
-        let (count, number, pages) = (found.count, page.number, found.count.div_ceil(page.size));
+        let page = parameters::page(request)?;
+        let list = self.find_entries(request, filter, page).await?;
         // The page of v2 has no envelope.
-        let (envelope, end) = match api {
-            ApiVersion::V1 | ApiVersion::V2 => ("", "}"),
-            ApiVersion::V3 => (ENVELOPE_START, "}}"),
-        };
-        let list = EntryList {
-            api,
-            has_content: api != ApiVersion::V3,
-            start: format!(
-                r#"{envelope}{{"totalCount":{count},"pageNumber":{number},"pagesAvailable":{pages},"pageItems":"#
-            ),
-            entries: found.entries,
-            end,
-        };
-        list.respond().await
+        JsonBody::respond(is_v3, async move |out| {
+            out.raw(&page_start(page, list.count)).await;
+            list.write(out, !is_v3).await;
+            out.raw("}").await;
+        })
+        .await
     }
 
     pub(super) async fn list_namespace_configs(
         &self,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let search = ConfigSearch::new(ConfigFilter {
-            namespace: namespace(request),
+        let filter = ConfigFilter {
+            namespace: self.namespace_of(request),
             ..ConfigFilter::default()
-        })?;
-        let all = ServicePage {
-            number: 1,
-            size: usize::MAX,
         };
-        let found = self
-            .gateway
-            .search_configs(request.caller, &search, all)
+        let list = self.find_entries(request, filter, ALL).await?;
+        JsonBody::respond(list.api != ApiVersion::V1, async move |out| {
+            list.write(out, false).await
+        })
+        .await
+    }
+
+    async fn find_entries(
+        &self,
+        request: &RoutedRequest<'_>,
+        filter: ConfigFilter<'_>,
+        page: ServicePage,
+    ) -> Result<EntryList, Refusal> {
+        let (gateway, search) = (Rc::clone(&self.gateway), ConfigSearch::new(filter)?);
+        let found = gateway
+            .search_configs(request.caller, &search, |_| true, page)
             .await?;
-        let api = request.call.version();
-        let (start, end) = match api {
-            ApiVersion::V1 => ("", ""),
-            ApiVersion::V2 | ApiVersion::V3 => (ENVELOPE_START, "}"),
-        };
-        let list = EntryList {
-            api,
-            has_content: false,
-            start: start.to_owned(),
-            entries: found.entries,
-            end,
-        };
-        list.respond().await
+        let memory = gateway
+            .reserve(TransferKind::Response, found.entries.len() * KEY_BYTES)
+            .await?;
+        let mut keys = Vec::with_capacity(found.entries.len());
+        for slice in found
+            .entries
+            .chunks(limits::CONFIG_SEARCH_SLICE_BYTES / KEY_BYTES)
+        {
+            keys.extend(slice.iter().map(|it| it.key().clone()));
+            rt::yield_now().await;
+        }
+        Ok(EntryList {
+            gateway,
+            api: request.call.version(),
+            count: found.count,
+            keys,
+            _memory: memory,
+        })
     }
 }
 
-fn positive(request: &RoutedRequest<'_>, name: &str, default: usize) -> Result<usize, Refusal> {
-    match request.form.number::<usize>(name).map_err(malformed)? {
-        Some(0) => Err(malformed(format!("parameter {name} must be at least 1"))),
-        given => Ok(given.unwrap_or(default)),
-    }
+/// The JSON of a page up to its items. All pages have `count` items.
+pub(super) fn page_start(page: ServicePage, count: usize) -> String {
+    let (number, pages) = (page.number, count.div_ceil(page.size));
+    format!(r#"{{"totalCount":{count},"pageNumber":{number},"pagesAvailable":{pages},"pageItems":"#)
 }
 
 impl EntryList {
-    async fn respond(self) -> Result<HttpResponse, Refusal> {
-        let body = HttpBody::produced(|sink| async move {
-            self.send(sink).await;
-            Ok(())
-        });
-        let body = body
-            .await
-            .map_err(|it| Refusal::new(RefusalKind::Unavailable, it.0))?;
-        Ok(uncached(reply::typed_body(reply::JSON, body)))
-    }
-
-    async fn send(self, mut sink: Sink) {
-        let mut piece = self.start + "[";
-        for (index, entry) in self.entries.into_iter().enumerate() {
+    /// Writes each entry as it is when its turn comes, unless it has been removed.
+    async fn write(&self, out: &mut JsonBody, has_content: bool) {
+        out.raw("[").await;
+        let entries = self
+            .keys
+            .iter()
+            .filter_map(|key| self.gateway.configs().get(key).cloned());
+        for (index, entry) in entries.enumerate() {
             let mut fields = summary(self.api, &entry);
-            if self.api != ApiVersion::V3 {
-                fields["content"] = Value::from(self.has_content.then_some(&**entry.content()));
+            if !has_content && self.api != ApiVersion::V3 {
+                fields["content"] = Value::Null;
             }
-            piece += if index == 0 { "" } else { "," };
-            piece += &fields.to_string();
-            if piece.len() >= limits::HTTP_CHUNK_BYTES {
-                drop(fields);
-                sink.send(mem::take(&mut piece).into()).await;
-                sink.flush().await;
-                rt::yield_now().await;
-            }
+            let content = has_content.then_some(("content", &**entry.content()));
+            out.raw(if index == 0 { "" } else { "," }).await;
+            out.object(&fields, content.as_slice()).await;
         }
-        sink.send((piece + "]" + self.end).into()).await;
+        out.raw("]").await;
     }
 }

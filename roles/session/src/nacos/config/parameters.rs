@@ -2,8 +2,10 @@
 //! versions of the API.
 
 use hyper::StatusCode;
-use rollcall_core::gateway::Protocol;
+use rollcall_core::gateway::config::namespace_in;
+use rollcall_core::gateway::{Protocol, Refusal};
 use rollcall_core::protocol::nacos::config::{self, ConfigName, ConfigPublish};
+use rollcall_core::protocol::nacos::request::ServicePage;
 use rollcall_io::http::HttpResponse;
 
 use crate::nacos::Nacos;
@@ -12,6 +14,9 @@ use crate::nacos::versions::ApiVersion;
 
 use super::ConfigOperation;
 use super::responses::{coded_response, text_response};
+
+/// The default number of items on a page.
+const PAGE_SIZE: usize = 100;
 
 /// A header's value, if it is text.
 pub(super) fn header<'a>(request: &RoutedRequest<'a>, name: &str) -> Option<&'a str> {
@@ -40,6 +45,25 @@ pub(super) fn namespace<'a>(request: &RoutedRequest<'a>) -> &'a str {
     given.unwrap_or_default()
 }
 
+/// The search labels, under either of their names.
+pub(super) fn tags<'a>(request: &RoutedRequest<'a>) -> Option<&'a str> {
+    let mut names = ["config_tags", "configTags"].into_iter();
+    let given = names.clone().find_map(|name| request.form.value(name));
+    given.or_else(|| names.find_map(|name| request.form.raw(name).map(|_| "")))
+}
+
+pub(super) fn page(request: &RoutedRequest<'_>) -> Result<ServicePage, Refusal> {
+    let positive =
+        |name: &str, default| match request.form.number::<usize>(name).map_err(malformed)? {
+            Some(0) => Err(malformed(format!("parameter {name} must be at least 1"))),
+            given => Ok(given.unwrap_or(default)),
+        };
+    Ok(ServicePage {
+        number: positive("pageNo", 1)?,
+        size: positive("pageSize", PAGE_SIZE)?,
+    })
+}
+
 fn verbatim(request: &RoutedRequest<'_>, name: &str) -> String {
     request.form.raw(name).unwrap_or_default().to_owned()
 }
@@ -64,6 +88,10 @@ pub(super) fn publish(request: &RoutedRequest<'_>) -> ConfigPublish {
         kind: text(request, "type").to_owned(),
         app: text(request, "appName").to_owned(),
         description: text(request, "desc").to_owned(),
+        tags: tags(request).unwrap_or_default().to_owned(),
+        data_key: verbatim(request, "encryptedDataKey"),
+        omits_app: request.form.raw("appName").is_none(),
+        omits_tags: tags(request).is_none(),
     }
 }
 
@@ -75,18 +103,23 @@ pub(super) fn unsupported_feature(request: &RoutedRequest<'_>) -> Option<&'stati
 }
 
 impl Nacos {
+    /// The namespace that a request means, however it spells that.
+    pub(super) fn namespace_of<'a>(&self, request: &RoutedRequest<'a>) -> &'a str {
+        namespace_in(&self.gateway.configs(), namespace(request))
+    }
+
     /// Refuses a request that lacks a required parameter, for which v2 and v3 have their own code.
     pub(super) fn refuse_missing_parameter(
         &self,
         operation: ConfigOperation,
         request: &RoutedRequest<'_>,
     ) -> Option<HttpResponse> {
-        let names = ["dataId", group_parameter(request), "content"];
-        let required = match operation {
-            ConfigOperation::Get | ConfigOperation::Describe | ConfigOperation::Remove => {
-                &names[..2]
-            }
-            ConfigOperation::Publish => &names[..],
+        use ConfigOperation::*;
+        let group = group_parameter(request);
+        let required: &[&str] = match operation {
+            Get | Describe | Catalog | Remove | Versions | Previous => &["dataId", group],
+            Version | VersionSides => &["dataId", group, "nid"],
+            Publish => &["dataId", group, "content"],
             _ => return None,
         };
         let is_missing = |name: &&&str| request.form.raw(name).is_none_or(str::is_empty);

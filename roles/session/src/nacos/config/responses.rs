@@ -13,6 +13,12 @@ use crate::nacos::versions::ApiVersion;
 
 /// Text in UTF-8. Content always has this type, so that a browser never runs an HTML entry.
 const UTF8_TEXT: &str = "text/plain;charset=UTF-8";
+pub(super) const RESOURCE_NOT_FOUND: (u32, &str) = (20_004, "resource not found");
+
+/// Nacos has null for an attribute that is not set.
+pub(super) fn unless_empty(text: &str) -> Option<&str> {
+    (!text.is_empty()).then_some(text)
+}
 
 pub(super) fn text_response(status: StatusCode, body: impl Into<Bytes>) -> HttpResponse {
     let mut response = reply::typed(UTF8_TEXT, body);
@@ -58,6 +64,8 @@ pub(super) fn summary(api: ApiVersion, entry: &ConfigEntry) -> Value {
         "md5": entry.md5(),
         "type": kind_of(entry),
         "appName": entry.app(),
+        "desc": unless_empty(entry.description()),
+        "configTags": unless_empty(entry.tags()),
         "createTime": entry.created_ms(),
         "modifyTime": entry.modified_ms(),
     });
@@ -67,14 +75,14 @@ pub(super) fn summary(api: ApiVersion, entry: &ConfigEntry) -> Value {
     } else {
         fields["tenant"] = key.tenant().into();
         fields["group"] = key.group().into();
-        fields["encryptedDataKey"] = "".into();
+        fields["encryptedDataKey"] = entry.data_key().into();
         fields["lastModified"] = entry.modified_ms().into();
     }
     fields
 }
 
 /// Stands in for the database id that clients expect: an FNV-1a hash that fits a Java `long`.
-fn id_of(key: &ConfigKey) -> u64 {
+pub(super) fn id_of(key: &ConfigKey) -> u64 {
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
     key.to_string().bytes().fold(0xcbf2_9ce4_8422_2325, step) >> 1
 }

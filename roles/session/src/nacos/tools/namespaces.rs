@@ -37,6 +37,19 @@ pub(super) fn read(
 }
 
 impl Nacos {
+    /// The console API has the boolean of the earlier versions, where the admin API has a count.
+    pub(super) async fn has_namespace(
+        &self,
+        request: &RoutedRequest<'_>,
+    ) -> Result<HttpResponse, ToolError> {
+        let query = CatalogQuery::HasNamespace(id(request.form, "customNamespaceId")?);
+        let body = self
+            .gateway
+            .ask_catalog(request.caller, ToolApi::V2, query)
+            .await?;
+        Ok(Wrapper::Result.body(body).await)
+    }
+
     pub(super) async fn change_namespace(
         &self,
         operation: ToolOperation,
@@ -47,7 +60,13 @@ impl Nacos {
         let field = |first, later| request.call.field_name(first, later);
         let query = match operation {
             ToolOperation::CreateNamespace => {
-                let requested = required(form, field("customNamespaceId", "namespaceId"))?;
+                let requested = match request.is_v3_console() {
+                    true => form
+                        .value("customNamespaceId")
+                        .or(form.value("namespaceId"))
+                        .unwrap_or_default(),
+                    false => required(form, field("customNamespaceId", "namespaceId"))?,
+                };
                 let info = info(form, "namespaceName")?;
                 let id = new_id(requested, host::random_bytes()).map_err(invalid)?;
                 CatalogQuery::ChangeNamespace(id, NamespaceChange::Create(info))

@@ -68,8 +68,12 @@ pub(super) fn names(form: &Form) -> Result<CatalogQuery, Refusal> {
     Ok(CatalogQuery::Names(namespace, pattern(form, "expr")?))
 }
 
-/// Each version selects instances by other parameters, and v3 has no pages.
-pub(super) fn instances(form: &Form, api: ToolApi) -> Result<CatalogQuery, Refusal> {
+/// Each version selects instances by other parameters, and only the console API of v3 has pages.
+pub(super) fn instances(
+    form: &Form,
+    api: ToolApi,
+    is_console: bool,
+) -> Result<CatalogQuery, Refusal> {
     let cluster = name(form, "clusterName")?.map(str::to_owned);
     let healthy = flag(form, "healthyOnly")?;
     let (cluster, healthy, enabled) = match api {
@@ -83,8 +87,8 @@ pub(super) fn instances(form: &Form, api: ToolApi) -> Result<CatalogQuery, Refus
         healthy,
         enabled,
         page: match api {
-            ToolApi::V1 | ToolApi::V2 => page(form, api, PAGE_SIZE)?,
-            ToolApi::V3 => NacosPage::ALL,
+            ToolApi::V3 if !is_console => NacosPage::ALL,
+            _ => page(form, api, PAGE_SIZE)?,
         },
     }))
 }
@@ -121,7 +125,10 @@ pub(super) fn targets(path: &str) -> Result<CatalogQuery, Refusal> {
 pub(super) fn members(form: &Form, api: ToolApi) -> Result<MemberSelection, ToolError> {
     let (prefix, state) = match api {
         ToolApi::V1 => (name(form, "keyword")?, None),
-        ToolApi::V2 | ToolApi::V3 => (name(form, "address")?, form.value("state")),
+        ToolApi::V2 | ToolApi::V3 => (
+            name(form, "address")?.or(name(form, "keyword")?),
+            form.value("state"),
+        ),
     };
     let known = |state: &str| {
         let mut states = MEMBER_STATES.into_iter();
