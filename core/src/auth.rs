@@ -184,16 +184,13 @@ impl AccessKey {
 
     /// Returns whether any key exists.
     pub fn any_exists(settings: &MetaState) -> bool {
-        let mut stored = settings.all_provided();
-        stored.any(|(id, provided)| Self::is_key_id(id) && provided.value.is_some())
+        settings.values_in(STORE_GROUP).next().is_some()
     }
 
     /// Returns all keys by name.
     pub fn all(settings: &MetaState) -> BTreeMap<Box<str>, Self> {
-        let stored = settings.all_provided();
-        let stored = stored.filter(|(id, _)| Self::is_key_id(id));
-        let keys = stored.filter_map(|(id, provided)| {
-            let key = serde_json::from_str(provided.value.as_deref()?).ok()?;
+        let keys = settings.values_in(STORE_GROUP).filter_map(|(id, value)| {
+            let key = serde_json::from_str(value).ok()?;
             Some((id.data_id().into(), key))
         });
         keys.collect()

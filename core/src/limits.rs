@@ -22,6 +22,7 @@ mod membership;
 mod migration;
 mod network;
 mod overrides;
+mod quotas;
 mod raft;
 mod session;
 mod state_transfer;
@@ -46,6 +47,7 @@ pub use membership::*;
 pub use migration::*;
 pub use network::*;
 pub use overrides::*;
+pub use quotas::*;
 pub use raft::*;
 pub use session::*;
 pub use state_transfer::*;
@@ -58,6 +60,7 @@ const _: () = {
         HTTP_HEAD_BYTES_MAX >= 8 << 10,
         "hyper needs a buffer of at least 8 KiB"
     );
+    assert!(QUOTA_INSTANCES.count <= REGISTRATIONS_PER_CONNECTION_MAX);
     assert!(HTTP_BODY_BYTES_MAX < PROVIDED_BYTES_MAX);
     assert!(NACOS_PERSISTENT_INSTANCE_BYTES_MAX + 2 * NAME_BYTES_MAX <= PROVIDED_ID_BYTES_MAX);
     assert!(

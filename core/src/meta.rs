@@ -410,4 +410,7 @@ pub enum MetaRefusal {
     /// A command about configuration entries was refused.
     #[error(transparent)]
     Config(ConfigRefusal),
+    /// A quota is full. Only upgraded settings return it.
+    #[error(transparent)]
+    Full(state::StorageFull),
 }

@@ -63,10 +63,10 @@ pub const QUERIES_IN_FLIGHT_MAX: usize = 1_024;
 /// Maximum number of admin queries queued at one core, which answers one per turn. Beyond it the
 /// oldest are dropped, since their callers have given up.
 pub const QUERIES_QUEUED_MAX: usize = 2 * QUERIES_IN_FLIGHT_MAX;
-/// Maximum number of stored values. The ids of removed values count too, and the oldest of them
-/// makes room for a new value.
+/// Maximum number of stored values until the settings are upgraded. The ids of removed values count
+/// too, and the oldest of them makes room for a new value.
 pub const PROVIDED_VALUES_MAX: usize = 10_000;
-/// Maximum total size of the stored values.
+/// Maximum total size of the stored values until then.
 pub const PROVIDED_BYTES_MAX: usize = 64 << 20;
 /// Maximum length of the id of a stored value, with all three parts. It holds the id of the largest
 /// persistent instance.
@@ -86,6 +86,7 @@ pub const SETTING_OVERHEAD_BYTES: usize = 80;
 /// last term covers the switches, which are stored beyond those limits.
 pub const SETTINGS_BYTES_MAX: usize = PROVIDED_BYTES_MAX
     + PROVIDED_VALUES_MAX * (PROVIDED_ID_BYTES_MAX + SETTING_OVERHEAD_BYTES)
+    + super::quotas::QUOTAS_BYTES_MAX
     + CLIENTS_OFF_MAX * (NAME_BYTES_MAX + SETTING_OVERHEAD_BYTES)
     + 2 * BLACKLIST_ADDRESSES_MAX * SETTING_OVERHEAD_BYTES
     + (4 << 10);

@@ -52,10 +52,10 @@ pub const NACOS_METADATA_ENTRIES_MAX: usize = super::codec::BOXES_PER_PUBLISHER_
 /// is gone. The Java SDK needs up to 19 s to notice a lost host, and some clients register again only
 /// 30 s after reconnecting.
 pub const NACOS_GRACE_MIN: Duration = Duration::from_secs(35);
-/// Maximum number of persistent instances in a cluster. Leaves room for operators' values in the
-/// same store.
+/// Maximum number of values that clients store until the settings are upgraded. It leaves room for
+/// operators' values.
 pub const NACOS_PERSISTENT_MAX: usize = 9_000;
-/// Maximum total size of the persistent instances in a cluster.
+/// Maximum total size of those values.
 pub const NACOS_PERSISTENT_BYTES_MAX: usize = PROVIDED_BYTES_MAX / 2;
 /// Maximum size of one persistent instance, including its metadata.
 pub const NACOS_PERSISTENT_INSTANCE_BYTES_MAX: usize = 8 << 10;

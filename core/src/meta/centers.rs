@@ -61,14 +61,9 @@ impl Center {
     /// Returns all configured data centers, sorted by name so that clients always receive them in
     /// the same order.
     pub fn all(settings: &MetaState) -> Vec<Self> {
-        let stored = settings.all_provided();
-        let stored = stored.filter(|(id, _)| Self::is_center_id(id));
-        let centers = stored.filter_map(|(id, provided)| {
-            let servers = provided.value.as_deref()?.split(',');
-            Some(Self {
-                name: Name::from(id.data_id()),
-                servers: servers.map(Box::from).collect(),
-            })
+        let centers = settings.values_in(STORE_GROUP).map(|(id, servers)| Self {
+            name: Name::from(id.data_id()),
+            servers: servers.split(',').map(Box::from).collect(),
         });
         let mut centers: Vec<_> = centers.collect();
         centers.sort_by(|one, other| one.name.cmp(&other.name));

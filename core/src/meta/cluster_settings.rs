@@ -45,11 +45,12 @@ impl Default for ConfiguredSettings {
 
 /// Returns whether an id belongs to the cluster's own records, and so not to an operator or a client.
 pub fn is_record(id: &DataInfoId) -> bool {
-    ClusterSetting::ALL.iter().any(|it| it.id() == *id)
-        || *id == time_scale::id()
-        || *id == absent_nodes_id()
-        || *id == importer_id()
-        || *id == nacos_tokens_id()
+    id.group() == STORE_GROUP
+        && (ClusterSetting::ALL.iter().any(|it| it.id() == *id)
+            || *id == time_scale::id()
+            || *id == absent_nodes_id()
+            || *id == importer_id()
+            || *id == nacos_tokens_id())
 }
 
 /// The id under which the signing key of Nacos is stored.

@@ -54,11 +54,21 @@ impl MetaState {
 
 /// Returns the ids of the values that were added, removed or changed.
 fn provided(before: &MetaState, after: &MetaState) -> Vec<DataInfoId> {
-    let (before, after) = (&before.provided, &after.provided);
-    let only_after = after.keys().filter(|id| !before.contains_key(id));
-    let ids = before.keys().chain(only_after);
-    let changed = ids.filter(|id| before.get(id) != after.get(id));
-    changed.cloned().collect()
+    let (mut changed, mut added) = (Vec::new(), Vec::new());
+    let mut after = after.provided.iter().peekable();
+    for (id, old) in &before.provided {
+        added.extend(std::iter::from_fn(|| {
+            after.next_if(|(other, _)| *other < id)
+        }));
+        if after
+            .next_if(|(other, _)| *other == id)
+            .is_none_or(|(_, new)| new != old)
+        {
+            changed.push(id.clone());
+        }
+    }
+    changed.extend(added.into_iter().chain(after).map(|(id, _)| id.clone()));
+    changed
 }
 
 type Off<'a> = BTreeMap<(IpAddr, Option<&'a Name>), OffClient>;

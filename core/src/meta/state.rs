@@ -4,6 +4,8 @@
 mod admission;
 mod groups;
 mod import;
+mod memory;
+mod quota;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -23,7 +25,8 @@ use crate::model::names::{DataInfoId, Name};
 use groups::GroupIndex;
 
 pub use admission::OversizedSetting;
-pub use groups::StorageFull;
+pub use memory::InstanceMemory;
+pub use quota::{Quota, StorageFull};
 
 /// All admin settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -142,12 +145,12 @@ impl MetaState {
 
     /// Whether the settings should be upgraded before this command, if all nodes allow it.
     pub fn wants_upgrade(&self, command: &MetaCommand) -> bool {
-        !self.is_upgraded && command.is_large()
+        !self.is_upgraded && (command.is_large() || self.is_near_shared_limits())
     }
 
     /// Whether settings that are not upgraded could not hold this content.
     pub fn needs_upgrade(&self) -> bool {
-        self.configs.needs_upgrade()
+        self.configs.needs_upgrade() || self.has_outgrown_shared_limits()
     }
 
     /// The first link protocol whose nodes can be in a cluster with these settings.
@@ -322,6 +325,7 @@ impl MetaState {
         // A client drops a value only for a newer version, but operators often pass the version
         // that they are removing.
         let version = version.max(stored.version.saturating_add(1));
+        self.trim_removals(Quota::of(&data_info_id));
         Ok(self.store(data_info_id, version, None, Effect::Nothing))
     }
 
@@ -461,12 +465,10 @@ impl MetaState {
         let length = |value: &Option<Arc<str>>| value.as_ref().map_or(0, |value| value.len());
         // The total is read from files and snapshots, so it may disagree with the values.
         self.provided_bytes = self.provided_bytes.saturating_add(length(&value));
-        let before = self.provided.get(&id).and_then(|it| it.value.as_deref());
-        self.groups.on_stored(&id, before, value.as_deref());
-        if let Some(before) = self
-            .provided
-            .insert(id.clone(), Provided { version, value })
-        {
+        let after = Provided { version, value };
+        let before = self.provided.insert(id.clone(), after.clone());
+        self.groups.on_replaced(&id, before.as_ref(), Some(&after));
+        if let Some(before) = before {
             self.provided_bytes = self.provided_bytes.saturating_sub(length(&before.value));
         }
         AppliedCommand {
@@ -474,30 +476,6 @@ impl MetaState {
             provided: Some(id),
             effect,
         }
-    }
-
-    /// Checks that `bytes` more fit. The oldest removal is evicted to make room for a new value.
-    fn check_room(&mut self, id: &DataInfoId, bytes: usize) -> Result<(), MetaRefusal> {
-        if self.provided_bytes.saturating_add(bytes) > limits::PROVIDED_BYTES_MAX {
-            return Err(MetaRefusal::TooManyBytes {
-                limit: limits::PROVIDED_BYTES_MAX,
-            });
-        }
-        if self.provided.len() < limits::PROVIDED_VALUES_MAX || self.provided.contains_key(id) {
-            return Ok(());
-        }
-        let removed = self
-            .provided
-            .iter()
-            .filter(|(_, provided)| provided.value.is_none());
-        let oldest = removed
-            .min_by_key(|(_, provided)| provided.version)
-            .map(|(id, _)| id.clone());
-        let oldest = oldest.ok_or(MetaRefusal::TooManyValues {
-            limit: limits::PROVIDED_VALUES_MAX,
-        })?;
-        self.provided.remove(&oldest);
-        Ok(())
     }
 }
 
@@ -513,11 +491,17 @@ fn unchanged(version: i64) -> AppliedCommand {
     }
 }
 
+/// Whether an id belongs to a setting that has its own command.
+pub fn is_reserved(id: &DataInfoId) -> bool {
+    id.group() == "CONFIG"
+        && (Switch::ALL
+            .iter()
+            .any(|switch| switch.data_info_id() == *id)
+            || [Blacklist::data_info_id(), replicas_id()].contains(id))
+}
+
 fn check_not_reserved(id: &DataInfoId) -> Result<(), MetaRefusal> {
-    let is_switch = Switch::ALL
-        .iter()
-        .any(|switch| switch.data_info_id() == *id);
-    if is_switch || [Blacklist::data_info_id(), replicas_id()].contains(id) {
+    if is_reserved(id) {
         Err(MetaRefusal::Reserved {
             data_info_id: id.clone(),
         })

@@ -105,6 +105,9 @@ pub trait AdminNode {
     /// lost.
     fn recover(&self) -> Pending<Result<RecoveryPoint, String>>;
 
+    /// Counts a change that exceeded a limit and was not proposed.
+    fn on_setting_refused(&self) {}
+
     /// Commits a command durably and applies it. On success, `meta` and every core of this node
     /// reflect it.
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>>;
@@ -409,6 +412,7 @@ impl ProposalError {
                     MetaRefusal::TooManyValues { .. }
                         | MetaRefusal::TooManyBytes { .. }
                         | MetaRefusal::TooManyAddresses { .. }
+                        | MetaRefusal::Full(_)
                 )
         )
     }

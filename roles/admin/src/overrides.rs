@@ -65,7 +65,10 @@ pub(crate) async fn change(
     if !writes {
         let caught_up = settings::catch_up(node).await;
         caught_up.map_err(|error| Refusal::new(RefusalKind::Unavailable, error.to_string()))?;
-        if decide(&node.meta())?.is_none() {
+        if decide(&node.meta())
+            .inspect_err(|it| count_refusal(node, it))?
+            .is_none()
+        {
             return Ok(false);
         }
     }
@@ -199,7 +202,11 @@ fn decide(
     // Clients that have filled their share must not keep an operator from taking one offline.
     let is_exempt = caller.is_operator && caller.protocol == Protocol::Admin || change.lift;
     if let Some(MetaCommand::Put { value, .. }) = command.as_ref().filter(|_| !is_exempt) {
-        let room = settings.check_client_room(id, value.len());
+        let room = if change.enabled == Some(false) {
+            settings.check_offline_room(id, value.len())
+        } else {
+            settings.check_client_room(id, value.len())
+        };
         room.map_err(|full| Refusal::new(RefusalKind::TooLarge, full.to_string()))?;
     }
     Ok(command)
@@ -211,7 +218,14 @@ async fn commit(
     decide: impl Fn(&MetaState) -> Result<Option<MetaCommand>, Refusal>,
 ) -> Result<bool, Refusal> {
     let updated = settings::update(node, |state| decide(state).map(Into::into)).await;
-    updated.map_err(|error| error.to_refusal(RefusalKind::TooLarge))?
+    let decided = updated.map_err(|error| error.to_refusal(RefusalKind::TooLarge))?;
+    decided.inspect_err(|it| count_refusal(node, it))
+}
+
+fn count_refusal(node: &dyn AdminNode, refusal: &Refusal) {
+    if refusal.kind == RefusalKind::TooLarge {
+        node.on_setting_refused();
+    }
 }
 
 fn check_client(settings: &MetaState, client: IpAddr) -> Result<(), Refusal> {

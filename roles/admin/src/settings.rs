@@ -97,9 +97,10 @@ fn unavailable(error: &impl ToString) -> ApiError {
     ApiError::Unavailable { why }
 }
 
-/// Waits until this node has applied every change that any node has acknowledged.
+/// Waits until this node has applied every change that any node has acknowledged. If the settings
+/// need an upgrade to take more values, the barrier brings that about.
 pub async fn catch_up(node: &dyn AdminNode) -> Result<(), ProposalError> {
-    if node.cluster().is_none() {
+    if node.cluster().is_none() && !node.meta().is_near_shared_limits() {
         return Ok(());
     }
     match node.propose(StoredWriter::barrier()).await {

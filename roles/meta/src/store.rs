@@ -48,7 +48,8 @@ const CLUSTER_KEY: &str = "cluster";
 const BACKUP_EXTENSION: &str = "alone.redb";
 /// A log below this size is not compacted, however small the state is.
 const LOG_BYTES_MIN: usize = 1 << 20;
-/// A log with more commands is compacted, however large the state is, so that it replays quickly.
+/// A log with more commands is compacted, so that it replays quickly. A state with more values allows a
+/// command for every second one, so that compaction has a constant cost per command.
 const LOG_COMMANDS_MAX: u64 = 4_096;
 
 /// The open settings file. Every call blocks.
@@ -60,6 +61,8 @@ pub struct SettingsStore {
     next: u64,
     log_bytes: usize,
     state_bytes: usize,
+    /// The commands in the log were applied under the limits of upgraded settings.
+    is_log_upgraded: bool,
     /// The entries in the file.
     configs: ConfigStore,
     /// The versions that the next write adds to the history.
@@ -98,6 +101,7 @@ impl SettingsStore {
             next: 0,
             log_bytes: 0,
             state_bytes: 0,
+            is_log_upgraded: format >= SPEC.upgraded_format,
             configs: ConfigStore::default(),
             staged: Vec::new(),
             retention: None,
@@ -217,13 +221,14 @@ impl SettingsStore {
     fn load(&mut self, database: &Database, format: u32) -> Result<MetaState, OpenError> {
         let stored = read(database).map_err(|error| SPEC.classify_error(&self.path, error))?;
         let damaged = |what: &str| SPEC.damaged(&self.path, what);
-        let state = match &stored.state {
+        let mut state = match &stored.state {
             Some(bytes) => decode_state(format, bytes)
                 .ok_or_else(|| damaged("the saved state cannot be decoded"))?,
             None => MetaState::default(),
         };
-        // An upgrade raises the limits that the commands have met.
-        let mut state = state.with_configs(stored.configs.clone());
+        if self.is_log_upgraded {
+            state = state.with_configs(stored.configs.clone());
+        }
         for (index, bytes) in &stored.commands {
             decode::<MetaCommand>(bytes)
                 .and_then(|command| state.apply(command).ok())
@@ -235,7 +240,7 @@ impl SettingsStore {
         self.log_bytes = stored.commands.iter().map(|(_, bytes)| bytes.len()).sum();
         self.state_bytes = stored.state.map_or(0, |bytes| bytes.len());
         self.configs = stored.configs;
-        Ok(state)
+        Ok(state.with_configs(self.configs.clone()))
     }
 
     /// Opens the file after a failed write, which may or may not be in it.
@@ -245,6 +250,14 @@ impl SettingsStore {
         Ok(database)
     }
 
+    fn format_of(&self, state: &MetaState) -> u32 {
+        match self.cluster {
+            Some(_) => SPEC.format_for(state.protocol()),
+            None if state.needs_upgrade() => SPEC.upgraded_format,
+            None => SPEC.format,
+        }
+    }
+
     /// Writes the entries of `state`, the staged versions, and the format version for a file with them.
     fn write_configs(
         &mut self,
@@ -252,12 +265,7 @@ impl SettingsStore {
         state: &MetaState,
     ) -> Result<(), redb::Error> {
         let versions = std::mem::take(&mut self.staged);
-        let format = match self.cluster {
-            Some(_) => SPEC.format_for(state.protocol()),
-            None if state.needs_upgrade() => SPEC.upgraded_format,
-            None => SPEC.format,
-        };
-        set_format(write, format)?;
+        set_format(write, self.format_of(state))?;
         if let Some(retention) = self.retention
             && self.configs.cursor() != state.configs().cursor()
         {
@@ -316,7 +324,14 @@ impl SettingsStore {
         let encoded: Vec<_> = logged.map(encode).collect();
         let log_bytes = self.log_bytes + encoded.iter().map(Vec::len).sum::<usize>();
         let next = self.next + encoded.len() as u64;
-        if log_bytes > self.state_bytes.max(LOG_BYTES_MIN) || next > LOG_COMMANDS_MAX {
+        let commands_max = LOG_COMMANDS_MAX.max(after.record_count() as u64 / 2);
+        // The format decides under which limits the whole log is replayed.
+        let has_other_limits =
+            self.is_log_upgraded != (self.format_of(after) >= SPEC.upgraded_format);
+        if log_bytes > self.state_bytes.max(LOG_BYTES_MIN)
+            || next > commands_max
+            || has_other_limits
+        {
             return self.write_state(database, after);
         }
         let write = begin_write(&database)?;
@@ -352,6 +367,7 @@ impl SettingsStore {
         write.commit()?;
         self.configs = state.configs().clone();
         (self.next, self.log_bytes, self.state_bytes) = (0, 0, bytes.len());
+        self.is_log_upgraded = self.format_of(state) >= SPEC.upgraded_format;
         Ok(database)
     }
 }

@@ -9,6 +9,9 @@ use rollcall_admin::configs::import::ImportAction;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
+use rollcall_core::meta::overrides::is_override_id;
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::nacos::PersistentInstance;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -26,6 +29,8 @@ const HIDDEN_HASH: &str = r#"\"password_hash\":\"***\""#;
 /// The size of the access keys in one request of a restore. The node commits them one by one
 /// before it responds.
 const KEY_BATCH_BYTES_MAX: usize = 64 << 10;
+/// The number of persistent instances in one request. Each has about 8 KiB at most, or twice that as JSON.
+const INSTANCE_BATCH_MAX: usize = 32;
 
 /// The node's backup. It is received whole first, so that a failure prints nothing.
 pub fn back_up(client: &CommandClient, with_configs: bool) -> Result<Output, StatusError> {
@@ -153,6 +158,19 @@ fn restore_batches<'a>(kind: &str, settings: &'a [Value]) -> Vec<Vec<&'a Value>>
         bytes += key_bytes;
     }
     batches.extend((!batch.is_empty()).then_some(batch));
+    let is_instance = |value: &&Value| value["group"] == PersistentInstance::STORAGE_GROUP;
+    let (instances, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_instance);
+    // A node may lack the memory for all instances, so only what needs them comes after them.
+    let is_override = |value: &&Value| {
+        is_override_id(&DataInfoId::new(
+            "",
+            "",
+            value["group"].as_str().unwrap_or_default(),
+        ))
+    };
+    let (overrides, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_override);
     batches.extend(others.into_iter().map(|value| vec![value]));
+    batches.extend(instances.chunks(INSTANCE_BATCH_MAX).map(<[_]>::to_vec));
+    batches.extend(overrides.into_iter().map(|value| vec![value]));
     batches
 }

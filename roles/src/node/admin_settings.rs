@@ -25,7 +25,8 @@ use rollcall_core::cluster::link::Backoff;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterId;
 use rollcall_core::meta::config::{ConfigCommand, ConfigKey, ConfigMemory, ConfigStore};
-use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaState};
+use rollcall_core::meta::state::InstanceMemory;
+use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use rollcall_core::model::names::CoreId;
 use rollcall_core::support::budget::MemoryBudget;
 use rollcall_io::executor::rt;
@@ -97,8 +98,10 @@ impl AdminSettings {
         config: &Config,
     ) -> Self {
         let store = Arc::new(Mutex::new(store));
+        let mut memory = ConfigMemory::new(budget, state.configs().memory_bytes());
+        memory.set_values(&state, config_feeds.len());
         Self {
-            config_memory: RefCell::new(ConfigMemory::new(budget, state.configs().memory_bytes())),
+            config_memory: RefCell::new(memory),
             history: ConfigHistory::new(Arc::clone(&store), state.configs().cursor(), config),
             cores,
             config_feeds,
@@ -124,6 +127,38 @@ impl AdminSettings {
         self.keys_version.get()
     }
 
+    /// The memory that persistent instances may take.
+    pub(crate) fn instance_memory(&self) -> InstanceMemory {
+        self.config_memory
+            .borrow()
+            .for_instances(&self.state(), self.config_feeds.len())
+    }
+
+    /// Checks the limits that are not part of applying a command.
+    pub(crate) fn admit(&self, command: &MetaCommand) -> Result<(), ProposalError> {
+        self.state()
+            .admit(command)
+            .map_err(ProposalError::Oversized)?;
+        let MetaCommand::Put {
+            data_info_id,
+            value,
+            ..
+        } = command
+        else {
+            return Ok(());
+        };
+        let room = self
+            .state()
+            .check_memory(data_info_id, value.len(), self.instance_memory());
+        room.map_err(|full| ProposalError::Refused(MetaRefusal::Full(full)))
+    }
+
+    fn charge_values(&self, state: &MetaState) {
+        self.config_memory
+            .borrow_mut()
+            .set_values(state, self.config_feeds.len());
+    }
+
     /// Applies a command that the cluster has committed.
     pub(crate) fn apply_committed(&self, command: MetaCommand) -> CoreReplies {
         // A command that the cluster's state refused is refused here in the same way.
@@ -144,6 +179,8 @@ impl AdminSettings {
 
     /// Replaces the whole state, here and on the cores.
     pub(crate) fn replace(&self, state: MetaState) {
+        // This also builds the index of the values, so no core has to.
+        self.charge_values(&state);
         self.cores.broadcast(|| {
             ToCore::Replace(Box::new(state.clone().with_configs(ConfigStore::default())))
         });
@@ -317,7 +354,12 @@ impl AdminSettings {
         let has_changed = applied.as_ref().is_ok_and(|applied| match command {
             MetaCommand::Put { .. } | MetaCommand::Remove { .. } => applied.provided.is_some(),
             _ if command.is_config() => applied.changed_configs() > 0,
-            _ => after != *self.state(),
+            MetaCommand::Shutdown { requested } => {
+                requested != self.state().is_shutdown_requested()
+            }
+            MetaCommand::Upgrade(_) => !self.state().is_upgraded(),
+            // The others raise a version.
+            _ => true,
         });
         if has_changed {
             after = self.write(command.clone(), after).await?;
@@ -362,6 +404,7 @@ impl AdminSettings {
             );
             return self.send_configs(Some(&keys), |feed, store| feed.leave(store, &keys, bytes));
         }
+        self.charge_values(&self.state());
         let replies = self
             .cores
             .request_all(|ticket| ToCore::Apply(ticket, command.clone()));

@@ -214,6 +214,7 @@ impl Worker {
             worked |= self.frontends.apis.nacos.poll_grpc(self.now());
         }
         worked |= self.poll_dns();
+        worked |= self.poll_stored();
         worked |= self.poll_gateway();
         worked |= self.poll_federation();
         self.handler.engine.handle_queued();

@@ -1,7 +1,7 @@
 //! Persistent instances and service settings belong to the key that stored them.
 
 use rollcall_tests::access::{Key, run_access_ok};
-use rollcall_tests::{Cluster, Rollcall, eventually, http};
+use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
 use serde_json::json;
 
 use super::client::HttpClient;
@@ -164,4 +164,37 @@ fn an_early_update_applies_only_to_the_instance_of_its_key() {
     eventually("only the owner's update applies", || {
         owner.ports() == [80, 82]
     });
+}
+
+#[test]
+fn a_node_without_memory_for_instances_still_takes_them_offline_and_adds_keys() {
+    let node = Rollcall::with(
+        Options::cores(1)
+            .with_nacos()
+            .set("session.published_bytes_max", 2 << 20),
+    );
+    let (client, metadata) = (HttpClient::new(&node), "x".repeat(6_000));
+    let register = |port| {
+        client.status(
+            "POST",
+            "instance",
+            &format!("{}&metadata=k%3D{metadata}", instance(port)),
+        )
+    };
+    let ephemeral = "ip=other.invalid&port=80";
+
+    let stored = (1..200).take_while(|&port| register(port) == 200).count();
+
+    assert!((10..100).contains(&stored), "{stored}");
+    assert_eq!(node.metric("rollcall_settings_refused_total"), 1);
+    client.ok("POST", "instance", ephemeral);
+    eventually("all are listed", || client.ports().len() == stored + 1);
+    for at in [ephemeral, &instance(1)] {
+        client.ok("PUT", "instance", &format!("{at}&enabled=false"));
+    }
+    eventually("two are offline", || client.ports().len() == stored - 1);
+    client.ok("DELETE", "instance", &instance(2));
+    client.ok("DELETE", "instance", &instance(3));
+    assert_eq!(register(200), 200);
+    Key::add(&node, "later", &SHOP);
 }

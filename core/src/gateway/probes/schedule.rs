@@ -59,13 +59,17 @@ impl<K: Ord + Clone> ProbeSchedule<K> {
         mut start: impl FnMut(&K) -> bool,
     ) {
         let due = self.hosts.iter().take_while(|&&(due, _)| due <= now);
-        let due: Vec<_> = due.map(|&(_, host)| host).collect();
+        let due: Vec<_> = due
+            .map(|&(_, host)| host)
+            .take(limits::STORED_SCAN_MAX)
+            .collect();
+        let mut visits = 0..limits::STORED_SCAN_MAX;
         for host in due {
             let mut started = 0;
             while started < limits::NACOS_HEALTH_CHECKS_PER_HOST_MAX
                 && let Some(key) = self.first_due(host, now)
             {
-                if self.running >= limits::NACOS_HEALTH_CHECKS_MAX {
+                if self.running >= limits::NACOS_HEALTH_CHECKS_MAX || visits.next().is_none() {
                     return;
                 }
                 if start(&key) {

@@ -92,11 +92,7 @@ impl AddressRecords {
         meta: &MetaState,
     ) -> Vec<(DataInfoId, InstanceRecord)> {
         let (ip, port, service) = (&of.instance.ip, of.instance.port, of.service.id());
-        let address = format!("{ip}#{port}#");
-        let likely = meta.ids_in(PersistentInstance::STORAGE_GROUP).filter(|id| {
-            let name = id.data_id();
-            name.ends_with(&of.service.name) && name.contains(&address)
-        });
+        let likely = meta.ids_at_address(of);
         let records = likely.filter_map(|id| Some((id.clone(), InstanceRecord::load(id, meta)?)));
         let records = records.filter(|(_, record)| {
             let stored = &record.persistent;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::ops::Bound;
 
 use crate::gateway::probes::{ProbeHealth, ProbePolicy, ProbeResult, ProbeSchedule, SkipReason};
 use crate::gateway::{Grant, Guard};
@@ -47,9 +48,17 @@ pub struct Probe {
 #[derive(Debug, Default)]
 pub struct StoredListing {
     /// By the ids of their stored values.
-    instances: BTreeMap<DataInfoId, ListedInstance>,
+    instances: BTreeMap<DataInfoId, Box<ListedInstance>>,
     /// By service.
     settings: BTreeMap<DataInfoId, SettingsRecord>,
+    /// The ids of the stored values behind `settings`.
+    settings_ids: BTreeSet<DataInfoId>,
+    /// Where the reload of all values continues, if one is running.
+    reload_from: Option<Bound<DataInfoId>>,
+    /// Another reload follows. Restarting the running one could keep it from ever ending.
+    is_reload_outdated: bool,
+    /// Whether an instance may be unlisted because of its key.
+    has_dormant: bool,
     /// `None` until the node knows its cluster.
     homes: Option<StoredHomes>,
     /// The instances whose home has changed, and when this node drops them.
@@ -103,25 +112,70 @@ impl StoredListing {
         has_changed
     }
 
-    /// Reloads everything, after a change of the whole state, the keys or the homes.
+    /// Begins to reload everything, after a change of the whole state or the homes. Many values need
+    /// calls of [`Self::continue_reload`].
     pub fn reload_all(&mut self, now: Instant, meta: &MetaState, guard: &Guard) {
-        self.settings.clear();
-        let stored = meta.values_in(PersistentInstance::STORAGE_GROUP);
-        let stored = stored.chain(meta.values_in(ServiceSettings::STORAGE_GROUP));
-        let ids = stored.map(|(id, _)| id).chain(self.instances.keys());
-        let ids: BTreeSet<_> = ids.cloned().collect();
-        for id in ids {
-            self.reload(now, &id, meta, guard);
+        self.is_reload_outdated = self.is_reloading();
+        self.reload_from.get_or_insert(Bound::Unbounded);
+        self.continue_reload(now, meta, guard);
+    }
+
+    /// Whether [`Self::continue_reload`] has work.
+    pub fn is_reloading(&self) -> bool {
+        self.reload_from.is_some()
+    }
+
+    /// Reloads the next slice of the values.
+    pub fn continue_reload(&mut self, now: Instant, meta: &MetaState, guard: &Guard) {
+        let Some(start) = self.reload_from.take() else {
+            return;
+        };
+        self.has_dormant &= start != Bound::Unbounded;
+        let (rest, slice) = (
+            (start.as_ref(), Bound::Unbounded),
+            limits::STORED_RELOAD_SLICE_MAX,
+        );
+        let stored = |group| meta.ids_in(group, start.as_ref()).take(slice);
+        let ids: BTreeSet<_> = stored(PersistentInstance::STORAGE_GROUP)
+            .chain(stored(ServiceSettings::STORAGE_GROUP))
+            .chain(self.instances.range(rest).map(|(id, _)| id).take(slice))
+            .chain(self.settings_ids.range(rest).take(slice))
+            .collect();
+        let ids: Vec<_> = ids.into_iter().take(slice).cloned().collect();
+        for id in &ids {
+            self.reload(now, id, meta, guard);
+        }
+        self.reload_from = match ids.get(slice - 1) {
+            Some(last) => Some(Bound::Excluded(last.clone())),
+            None => std::mem::take(&mut self.is_reload_outdated).then_some(Bound::Unbounded),
+        };
+    }
+
+    /// Applies a change of the keys. It reads stored values only if an instance may have regained its key.
+    pub fn on_keys_changed(&mut self, now: Instant, meta: &MetaState, guard: &Guard) {
+        if self.has_dormant {
+            self.reload_all(now, meta, guard);
+        }
+        let revoked = self.instances.iter().filter(|(_, listed)| {
+            let author = listed.record.author.as_ref();
+            author.is_some_and(|it| !it.may_publish(guard, listed.grant.service()))
+        });
+        for id in Vec::from_iter(revoked.map(|(id, _)| id.clone())) {
+            self.has_dormant = true;
+            self.remove(&id, Cause::Revoked);
         }
     }
 
     /// Reloads one stored value, which may have changed.
     pub fn reload(&mut self, now: Instant, id: &DataInfoId, meta: &MetaState, guard: &Guard) {
         if let Some(service) = ServiceSettings::service(id) {
-            match SettingsRecord::load(&service, meta) {
-                Some(settings) => self.settings.insert(service, settings),
-                None => self.settings.remove(&service),
-            };
+            if let Some(settings) = SettingsRecord::load(&service, meta) {
+                self.settings.insert(service, settings);
+                self.settings_ids.insert(id.clone());
+            } else {
+                self.settings.remove(&service);
+                self.settings_ids.remove(id);
+            }
             return;
         }
         let Some(record) = InstanceRecord::load(id, meta) else {
@@ -134,6 +188,7 @@ impl StoredListing {
         };
         let service = record.persistent.service.id();
         let Some(grant) = Author::grant(record.author.as_ref(), guard, &service) else {
+            self.has_dormant = true;
             return self.remove(id, Cause::Revoked);
         };
         let homes = self.homes.as_ref();
@@ -166,11 +221,15 @@ impl StoredListing {
     /// policy, probes wait.
     pub fn run_round(&mut self, now: Instant, policy: Option<&ProbePolicy>) {
         let moved = self.moved.iter().filter(|&(_, &until)| until <= now);
-        let moved: Vec<_> = moved.map(|(id, _)| id.clone()).collect();
+        let moved: Vec<_> = moved
+            .map(|(id, _)| id.clone())
+            .take(limits::STORED_SCAN_MAX)
+            .collect();
         for id in moved {
             self.remove(&id, Cause::Moved);
         }
-        let Some(policy) = policy else {
+        // A reload may not have reached the settings that turn a probe off.
+        let Some(policy) = policy.filter(|_| !self.is_reloading()) else {
             return;
         };
         self.schedule.run_round(now, |id| {
@@ -226,7 +285,7 @@ impl StoredListing {
                 Cause::Replaced,
             ));
         }
-        self.instances.insert(id.clone(), listed);
+        self.instances.insert(id.clone(), Box::new(listed));
     }
 
     fn remove(&mut self, id: &DataInfoId, cause: Cause) {

@@ -56,7 +56,8 @@ impl Node {
         self.put(AccessKey::id(name), &key.value());
         self.guard = self.guard.reloaded(&self.meta).expect("a changed key");
         self.writer.reload_keys(&self.meta);
-        self.listing.reload_all(self.now, &self.meta, &self.guard);
+        self.listing
+            .on_keys_changed(self.now, &self.meta, &self.guard);
     }
 
     fn apply(&mut self, command: MetaCommand) {
@@ -502,4 +503,33 @@ fn concurrent_registrations_in_two_clusters_leave_one_instance() {
 
         assert_eq!((open.len(), stored_clusters(&node).len()), (0, 1));
     }
+}
+
+#[test]
+fn many_instances_are_reloaded_in_slices_and_none_is_missed() {
+    let (mut node, count) = (Node::with_keys(&["a"]), 3 * limits::STORED_RELOAD_SLICE_MAX);
+    let finish = |node: &mut Node| {
+        while node.listing.is_reloading() {
+            node.listing
+                .continue_reload(node.now, &node.meta, &node.guard);
+        }
+        node.effects().len()
+    };
+    (1..=count).for_each(|port| node.store(&key("a"), &register(&format!("host:{port}"))));
+    assert_eq!(node.meta.ids_at_address(&instance("host:1")).count(), 1);
+    node.set_key("b", "shop", 1);
+    assert!(!node.listing.is_reloading());
+    node.set_key("a", "orders", 1);
+    assert_eq!(node.effects().len(), 2 * count);
+
+    // The key returns when a reload has passed some of its instances.
+    node.set_key("c", "shop", 1);
+    node.set_key("a", "shop", 1);
+
+    assert_eq!(node.effects().len(), count / 3);
+    assert_eq!(finish(&mut node), count / 3 * 2);
+    node.meta = MetaState::default();
+    node.listing.reload_all(node.now, &node.meta, &node.guard);
+    assert_eq!(finish(&mut node), count);
+    assert!(node.listing.is_empty());
 }

@@ -4,10 +4,12 @@
 //! on any node, the meta state refuses the command, and the caller asks for the next step again.
 
 use std::net::IpAddr;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::gateway::{Guard, Refusal, RefusalKind, check_name};
 use crate::limits;
+use crate::meta::state::{InstanceMemory, Quota, StorageFull};
 use crate::meta::{MetaCommand, MetaState, RegistrationSide};
 use crate::model::names::DataInfoId;
 use crate::protocol::list_size::ListScale;
@@ -95,8 +97,9 @@ impl From<Option<MetaCommand>> for WriteStep {
 #[derive(Debug, Default)]
 pub struct StoredWriter {
     guard: Guard,
-    /// The instances that were dormant at the first lack of room since the keys changed.
-    evictable: Option<Vec<DataInfoId>>,
+    /// The last instance that the search for dormant ones has passed since the keys changed.
+    searched: Option<DataInfoId>,
+    memory: Option<InstanceMemory>,
 }
 
 impl StoredWriter {
@@ -105,7 +108,12 @@ impl StoredWriter {
         if let Some(guard) = self.guard.reloaded(meta) {
             self.guard = guard;
         }
-        self.evictable = None;
+        self.searched = None;
+    }
+
+    /// Sets the memory that instances may take.
+    pub fn set_memory(&mut self, memory: InstanceMemory) {
+        self.memory = Some(memory);
     }
 
     /// A command that changes nothing. A node that has committed it has applied every earlier write.
@@ -247,8 +255,13 @@ impl StoredWriter {
         value: Arc<str>,
         meta: &MetaState,
     ) -> Result<WriteStep, Refusal> {
-        if let Err(full) = meta.check_client_room(&id, value.len()) {
-            let evicted = self.next_evictable(meta);
+        let memory = self
+            .memory
+            .map_or(Ok(()), |it| meta.check_memory(&id, value.len(), it));
+        if let Err(full) = meta.check_client_room(&id, value.len()).and(memory) {
+            let may_evict =
+                Quota::of(&id) == Quota::Instances || matches!(full, StorageFull::Shared(_));
+            let evicted = may_evict.then(|| self.next_evictable(meta)).flatten();
             let step = evicted.map(|id| WriteStep::Prepare(removal(&id, meta)));
             return step.ok_or_else(|| Refusal::new(RefusalKind::Busy, full.to_string()));
         }
@@ -260,15 +273,20 @@ impl StoredWriter {
     }
 
     fn next_evictable(&mut self, meta: &MetaState) -> Option<DataInfoId> {
-        let guard = &self.guard;
-        let is_dormant = |id: &DataInfoId| {
-            InstanceRecord::load(id, meta).is_some_and(|record| record.is_dormant(guard))
-        };
-        let evictable = self.evictable.get_or_insert_with(|| {
-            let all = meta.values_in(PersistentInstance::STORAGE_GROUP);
-            all.map(|(id, _)| id.clone()).filter(is_dormant).collect()
-        });
-        std::iter::from_fn(|| evictable.pop()).find(is_dormant)
+        let start = self
+            .searched
+            .as_ref()
+            .map_or(Bound::Unbounded, Bound::Excluded);
+        for id in meta
+            .ids_in(PersistentInstance::STORAGE_GROUP, start)
+            .take(limits::STORED_SCAN_MAX)
+        {
+            self.searched = Some(id.clone());
+            if InstanceRecord::load(id, meta).is_some_and(|it| it.is_dormant(&self.guard)) {
+                return Some(id.clone());
+            }
+        }
+        None
     }
 }
 

@@ -1,4 +1,4 @@
-//! The part of the memory budget that configuration entries may take.
+//! The part of the memory budget that configuration entries and stored values may take.
 //!
 //! Every node holds all entries, so the smallest node sets the limit. A node gives them half of its
 //! budget at most. That leaves room for registrations, and for a second copy when it rejoins after all
@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::cluster::NodeRecord;
+use crate::meta::state::{InstanceMemory, MetaState};
 use crate::support::budget::{MemoryBudget, MemoryCharge};
 
 /// The entries' charge on this node's budget, and the shares of the other nodes.
@@ -17,6 +18,8 @@ use crate::support::budget::{MemoryBudget, MemoryCharge};
 pub struct ConfigMemory {
     budget: Arc<MemoryBudget>,
     charge: MemoryCharge,
+    /// The charge of the stored values.
+    values: MemoryCharge,
     used: usize,
     /// The size of the entries that this process started with.
     inherited: usize,
@@ -36,6 +39,7 @@ impl ConfigMemory {
     pub fn new(budget: Arc<MemoryBudget>, used: usize) -> Self {
         let mut memory = Self {
             charge: budget.charge(),
+            values: budget.charge(),
             budget,
             used,
             inherited: used,
@@ -63,6 +67,24 @@ impl ConfigMemory {
         let own = free.clamp(self.share() / 8, self.share());
         let smallest = self.peers.values().map(|it| it.bytes).fold(own, usize::min);
         smallest.max(self.inherited + self.inherited / 256)
+    }
+
+    /// Updates the charge of the stored values. As for the entries, an excess is not charged.
+    pub fn set_values(&mut self, state: &MetaState, cores: usize) {
+        let instances = state.instance_memory_bytes(cores).min(self.share());
+        self.values
+            .set(instances + state.other_memory_bytes(cores).min(self.share() / 4));
+    }
+
+    /// The memory for persistent instances. They have a share like that of the entries, but leave an
+    /// eighth of the budget free, so that they can be published.
+    pub fn for_instances(&self, state: &MetaState, cores: usize) -> InstanceMemory {
+        let free = state
+            .instance_memory_bytes(cores)
+            .saturating_add(self.budget.free_bytes());
+        let own = free.saturating_sub(self.share() / 4).min(self.share());
+        let bytes_max = self.peers.values().map(|it| it.bytes).fold(own, usize::min);
+        InstanceMemory { cores, bytes_max }
     }
 
     /// Takes the other members of the cluster, and returns those whose shares are unknown.

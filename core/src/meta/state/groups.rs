@@ -1,50 +1,40 @@
-//! The stored values by group, and the share of the store that clients may fill.
+//! The stored values by group and by quota, and the persistent instances by address.
 //!
 //! Values are ordered by the hash of their ids, so without this index each question about a group
 //! would scan all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Bound;
 use std::sync::OnceLock;
 
-use super::{MetaState, Provided};
-use crate::limits;
+use super::{MetaState, Provided, Quota};
+use crate::limits::ValueAmount;
 use crate::model::names::DataInfoId;
-
-/// The groups that clients can write: persistent instances, service settings, overrides and
-/// namespaces.
-const CLIENT_GROUPS: [&str; 4] = [
-    "NACOS_PERSISTENT",
-    "NACOS_SERVICE",
-    "INSTANCE_OVERRIDE",
-    "NACOS_NAMESPACE",
-];
-
-/// A value does not fit in the share of the store that clients may fill.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "storage for persistent instances, service settings and overrides is full: {count} entries of \
-     {bytes} bytes in total would exceed the limit of {count_max} entries or {bytes_max} bytes",
-    count_max = limits::NACOS_PERSISTENT_MAX,
-    bytes_max = limits::NACOS_PERSISTENT_BYTES_MAX
-)]
-pub struct StorageFull {
-    count: usize,
-    bytes: usize,
-}
+use crate::protocol::nacos::PersistentInstance;
 
 /// Derived from the values on first use, so it is neither stored nor compared.
 #[derive(Clone, Default)]
-pub(super) struct GroupIndex(OnceLock<Groups>);
+pub(super) struct GroupIndex(OnceLock<Box<Groups>>);
 
 #[derive(Clone, Default)]
-struct Groups(BTreeMap<Box<str>, Group>);
+struct Groups {
+    /// Without removals.
+    ids: BTreeMap<Box<str>, BTreeSet<DataInfoId>>,
+    usage: [QuotaUsage; Quota::ALL.len()],
+    /// The persistent instances by the hash of their address. Only the start of a range has no id.
+    addresses: BTreeSet<(u64, Option<DataInfoId>)>,
+}
 
-/// The values of one group, without removals.
+/// What is stored of one kind.
 #[derive(Clone, Default)]
-struct Group {
-    ids: BTreeSet<DataInfoId>,
-    bytes: usize,
+pub(super) struct QuotaUsage {
+    pub(super) values: ValueAmount,
+    /// The size of the values' ids.
+    pub(super) id_bytes: usize,
+    /// By version.
+    pub(super) removals: BTreeSet<(i64, DataInfoId)>,
+    pub(super) removal_bytes: usize,
 }
 
 impl PartialEq for GroupIndex {
@@ -63,9 +53,20 @@ impl fmt::Debug for GroupIndex {
 
 impl GroupIndex {
     /// Records that `after` has replaced `before`.
-    pub(super) fn on_stored(&mut self, id: &DataInfoId, before: Option<&str>, after: Option<&str>) {
-        if let Some(groups) = self.0.get_mut() {
-            groups.replace(id, before, after);
+    pub(super) fn on_replaced(
+        &mut self,
+        id: &DataInfoId,
+        before: Option<&Provided>,
+        after: Option<&Provided>,
+    ) {
+        let Some(groups) = self.0.get_mut() else {
+            return;
+        };
+        if let Some(before) = before {
+            groups.remove(id, before);
+        }
+        if let Some(after) = after {
+            groups.add(id, after);
         }
     }
 }
@@ -74,21 +75,50 @@ impl Groups {
     fn of(values: &BTreeMap<DataInfoId, Provided>) -> Self {
         let mut groups = Self::default();
         for (id, provided) in values {
-            groups.replace(id, None, provided.value.as_deref());
+            groups.add(id, provided);
         }
         groups
     }
 
-    fn replace(&mut self, id: &DataInfoId, before: Option<&str>, after: Option<&str>) {
-        let group = self.0.entry(id.group().into()).or_default();
-        group.bytes += after.map_or(0, str::len);
-        group.bytes -= before.map_or(0, str::len);
-        match after {
-            Some(_) => group.ids.insert(id.clone()),
-            None => group.ids.remove(id),
+    fn add(&mut self, id: &DataInfoId, provided: &Provided) {
+        let usage = &mut self.usage[Quota::of(id) as usize];
+        let Some(value) = &provided.value else {
+            usage.removals.insert((provided.version, id.clone()));
+            usage.removal_bytes += id.len();
+            return;
         };
-        if group.ids.is_empty() {
-            self.0.remove(id.group());
+        usage.values.count += 1;
+        usage.values.bytes += value.len();
+        usage.id_bytes += id.len();
+        self.ids
+            .entry(id.group().into())
+            .or_default()
+            .insert(id.clone());
+        if id.group() == PersistentInstance::STORAGE_GROUP {
+            self.addresses
+                .insert((PersistentInstance::address_hash(id), Some(id.clone())));
+        }
+    }
+
+    fn remove(&mut self, id: &DataInfoId, provided: &Provided) {
+        let usage = &mut self.usage[Quota::of(id) as usize];
+        let Some(value) = &provided.value else {
+            usage.removals.remove(&(provided.version, id.clone()));
+            usage.removal_bytes -= id.len();
+            return;
+        };
+        usage.values.count -= 1;
+        usage.values.bytes -= value.len();
+        usage.id_bytes -= id.len();
+        if let Some(ids) = self.ids.get_mut(id.group())
+            && ids.remove(id)
+            && ids.is_empty()
+        {
+            self.ids.remove(id.group());
+        }
+        if id.group() == PersistentInstance::STORAGE_GROUP {
+            self.addresses
+                .remove(&(PersistentInstance::address_hash(id), Some(id.clone())));
         }
     }
 }
@@ -99,105 +129,74 @@ impl MetaState {
         self.provided.get(id)?.value.as_deref()
     }
 
+    /// The number of values and removals.
+    pub fn record_count(&self) -> usize {
+        self.provided.len()
+    }
+
     /// Iterates over the values of one group, in id order.
     pub fn values_in<'a>(
         &'a self,
         group: &str,
     ) -> impl Iterator<Item = (&'a DataInfoId, &'a str)> + use<'a> {
-        let ids = self.group(group).into_iter().flat_map(|group| &group.ids);
+        let ids = self.ids_in(group, Bound::Unbounded);
         ids.filter_map(move |id| Some((id, self.value(id)?)))
     }
 
-    /// The ids of [`Self::values_in`], without the cost of looking up each value.
-    pub(crate) fn ids_in(&self, group: &str) -> impl Iterator<Item = &DataInfoId> {
-        self.group(group).into_iter().flat_map(|group| &group.ids)
+    /// The ids of [`Self::values_in`] from `start` on.
+    pub(crate) fn ids_in<'a>(
+        &'a self,
+        group: &str,
+        start: Bound<&DataInfoId>,
+    ) -> impl Iterator<Item = &'a DataInfoId> + use<'a> {
+        let ids = self.index().ids.get(group);
+        ids.map(|ids| ids.range((start, Bound::Unbounded)))
+            .unwrap_or_default()
     }
 
-    /// Checks that a client may store `value_bytes` under `id`. A value that does not grow always
-    /// fits.
-    pub fn check_client_room(
+    /// The ids of the persistent instances that may have the service, host and port of this one.
+    pub(crate) fn ids_at_address(
         &self,
-        id: &DataInfoId,
-        value_bytes: usize,
-    ) -> Result<(), StorageFull> {
-        let replaced = self.value(id).map(str::len);
-        let (mut count, mut bytes) = (usize::from(replaced.is_none()), value_bytes);
-        for group in CLIENT_GROUPS.iter().filter_map(|name| self.group(name)) {
-            count += group.ids.len();
-            bytes += group.bytes;
-        }
-        let bytes = bytes.saturating_sub(replaced.unwrap_or(0));
-        let fits = replaced.is_some_and(|replaced| value_bytes <= replaced)
-            || count <= limits::NACOS_PERSISTENT_MAX && bytes <= limits::NACOS_PERSISTENT_BYTES_MAX;
-        fits.then_some(()).ok_or(StorageFull { count, bytes })
+        of: &PersistentInstance,
+    ) -> impl Iterator<Item = &DataInfoId> {
+        let hash = PersistentInstance::address_hash(&of.id(0));
+        let from = self.index().addresses.range((hash, None)..);
+        from.map_while(move |(other, id)| id.as_ref().filter(|_| *other == hash))
     }
 
-    fn group(&self, name: &str) -> Option<&Group> {
-        let groups = self.groups.0.get_or_init(|| Groups::of(&self.provided));
-        groups.0.get(name)
+    pub(super) fn usage(&self, quota: Quota) -> &QuotaUsage {
+        &self.index().usage[quota as usize]
+    }
+
+    fn index(&self) -> &Groups {
+        self.groups
+            .0
+            .get_or_init(|| Box::new(Groups::of(&self.provided)))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::quota::tests::{id, store};
     use super::*;
-    use crate::meta::MetaCommand;
-
-    fn id(number: usize, group: &str) -> DataInfoId {
-        DataInfoId::new(&number.to_string(), "", group)
-    }
-
-    fn store(state: &mut MetaState, data_info_id: DataInfoId, value: Option<&str>) {
-        let version = state.provided(&data_info_id).map_or(1, |it| it.version + 1);
-        let command = match value {
-            Some(value) => MetaCommand::Put {
-                data_info_id,
-                version,
-                value: value.into(),
-            },
-            None => MetaCommand::Remove {
-                data_info_id,
-                version,
-            },
-        };
-        state.apply(command).expect("there is room");
-    }
 
     #[test]
     fn a_group_has_its_current_values_also_after_decoding() {
-        let mut state = MetaState::default();
-        store(&mut state, id(1, "A"), Some("first"));
-        assert_eq!(state.values_in("A").count(), 1);
+        let (mut state, key) = (MetaState::default(), |number| id(Quota::Keys, number));
+        store(&mut state, key(1), Some("first".into())).unwrap();
+        assert_eq!(state.values_in("ACCESS_KEY").count(), 1);
 
-        store(&mut state, id(2, "A"), Some("old"));
-        store(&mut state, id(2, "A"), Some("new"));
-        store(&mut state, id(3, "B"), Some("other"));
-        store(&mut state, id(1, "A"), None);
+        store(&mut state, key(2), Some("older".into())).unwrap();
+        store(&mut state, key(2), Some("new".into())).unwrap();
+        store(&mut state, id(Quota::Data, 3), Some("other".into())).unwrap();
+        store(&mut state, key(1), None).unwrap();
 
         let bytes = bincode::serialize(&state).expect("a state");
         let decoded: MetaState = bincode::deserialize(&bytes).expect("a state");
         assert_eq!(decoded, state);
         for state in [state, decoded] {
-            assert!(state.values_in("A").eq([(&id(2, "A"), "new")]));
-            assert_eq!(state.group("A").map(|group| group.bytes), Some(3));
+            assert!(state.values_in("ACCESS_KEY").eq([(&key(2), "new")]));
+            assert_eq!(state.usage(Quota::Keys).values.bytes, 3);
         }
-    }
-
-    #[test]
-    fn the_groups_of_clients_share_one_limit() {
-        let mut state = MetaState::default();
-        store(&mut state, id(0, "OPERATORS"), Some("x"));
-        for (number, group) in (0..limits::NACOS_PERSISTENT_MAX).zip(CLIENT_GROUPS.iter().cycle()) {
-            assert_eq!(state.check_client_room(&id(number, group), 1), Ok(()));
-            store(&mut state, id(number, group), Some("x"));
-        }
-        let (existing, other) = (id(0, CLIENT_GROUPS[0]), id(1, CLIENT_GROUPS[0]));
-
-        assert!(state.check_client_room(&other, 1).is_err());
-        assert_eq!(state.check_client_room(&existing, 100), Ok(()));
-        let all_bytes = limits::NACOS_PERSISTENT_BYTES_MAX;
-        assert!(state.check_client_room(&existing, all_bytes).is_err());
-        store(&mut state, existing, None);
-        assert_eq!(state.check_client_room(&other, 1), Ok(()));
     }
 }

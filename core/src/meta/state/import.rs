@@ -1,10 +1,10 @@
 //! Copies one state of the admin settings into another with ordinary commands, so that a standalone
 //! node's settings of any size can seed its cluster.
 
-use super::{MetaState, ON, OffSince, Provided};
+use super::{MetaState, ON, OffSince, Provided, is_reserved};
 use crate::limits;
 use crate::meta::config::ConfigCommand;
-use crate::meta::{Blacklist, MetaCommand, OffApp, Switch, replicas_id};
+use crate::meta::{Blacklist, MetaCommand, OffApp, Switch};
 use crate::model::names::{DataInfoId, Name};
 
 impl MetaState {
@@ -46,6 +46,13 @@ impl MetaState {
     /// The command that stores a value of this state. `None` for a removal.
     fn command_to_store(&self, id: &DataInfoId, provided: &Provided) -> Option<MetaCommand> {
         let (version, value) = (provided.version, provided.value.clone()?);
+        if !is_reserved(id) {
+            return Some(MetaCommand::Put {
+                data_info_id: id.clone(),
+                version,
+                value,
+            });
+        }
         let mut switches = Switch::ALL.into_iter();
         if let Some(switch) = switches.find(|switch| switch.data_info_id() == *id) {
             return Some(MetaCommand::SetSwitch {
@@ -61,15 +68,8 @@ impl MetaState {
                 version,
             });
         }
-        if *id == replicas_id() {
-            let copies = self.replicas()?;
-            return Some(MetaCommand::SetReplicas { copies, version });
-        }
-        Some(MetaCommand::Put {
-            data_info_id: id.clone(),
-            version,
-            value,
-        })
+        let copies = self.replicas()?;
+        Some(MetaCommand::SetReplicas { copies, version })
     }
 
     fn clients_lacking_in(&self, into: &Self) -> Vec<OffApp> {

@@ -3,6 +3,7 @@
 //! No client keeps them alive, so they are stored in the meta state with the operators' settings:
 //! durable, the same on all nodes, and included in backups.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
@@ -71,6 +72,15 @@ impl PersistentInstance {
             number => format!("{number}/{name}"),
         };
         DataInfoId::new(&name, namespace, Self::STORAGE_GROUP)
+    }
+
+    /// A hash of an [id](Self::id) that ignores its number and cluster, whatever the names contain.
+    pub(crate) fn address_hash(id: &DataInfoId) -> u64 {
+        let mut parts = id.data_id().split('#');
+        let host = parts.next().and_then(|it| it.rsplit('/').next());
+        let mut hasher = DefaultHasher::new();
+        (host, parts.next(), parts.next_back(), id.instance_id()).hash(&mut hasher);
+        hasher.finish()
     }
 
     /// The value to store.

@@ -84,6 +84,10 @@ async fn commit(
     };
     let who = format!("{who} over {}", caller.protocol.as_str());
     let failure = match settings::update(node, |state| decide(state).map(WriteStep::Finish)).await {
+        Ok(Err(full)) if full.refusal.kind == RefusalKind::Busy => {
+            node.on_setting_refused();
+            return Err(full);
+        }
         Ok(decided) => decided.map(|_| None)?,
         Err(error) => Some(error.to_refusal(RefusalKind::Unavailable)),
     };

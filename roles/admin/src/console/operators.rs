@@ -7,7 +7,8 @@ use rollcall_core::meta::centers::Center;
 use rollcall_core::meta::cluster_settings::is_record;
 use rollcall_core::meta::overrides::is_override_id;
 use rollcall_core::meta::state::OffSince;
-use rollcall_core::meta::{Blacklist, MetaState, Switch, replicas_id};
+use rollcall_core::meta::state::{Quota, is_reserved};
+use rollcall_core::meta::{Blacklist, MetaState, Switch};
 use rollcall_core::model::names::DataInfoId;
 
 use super::parts::pane;
@@ -167,21 +168,16 @@ fn centers(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
 
 /// Whether another section of the page shows this value.
 fn is_shown_elsewhere(id: &DataInfoId) -> bool {
-    let mut switches = Switch::ALL.into_iter();
-    AccessKey::is_key_id(id)
-        || Center::is_center_id(id)
-        || is_override_id(id)
-        || *id == replicas_id()
-        || *id == Blacklist::data_info_id()
-        || switches.any(|switch| switch.data_info_id() == *id)
+    AccessKey::is_key_id(id) || Center::is_center_id(id) || is_override_id(id) || is_reserved(id)
 }
 
 fn provided(meta_state: &MetaState) -> Markup {
     let values = meta_state.all_provided();
     let values = values.filter_map(|(id, provided)| Some((id, provided.value.as_deref()?)));
-    let values: Vec<_> = values
+    let mut values: Vec<_> = values
         .filter(|(id, _)| !is_shown_elsewhere(id) && !is_record(id))
         .collect();
+    values.sort_by_key(|(id, _)| Quota::of(id) != Quota::Data);
     let content = html! {
         @if values.is_empty() { p.none { "None." } }
         @for (id, value) in values.iter().take(limits::CONSOLE_REGISTRATIONS_MAX) { details {

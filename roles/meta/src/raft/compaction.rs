@@ -11,6 +11,10 @@ use rollcall_core::limits;
 pub(super) const SNAPSHOT_EVERY: u64 = 4_096;
 /// Each such part of a snapshot earns another [`SNAPSHOT_EVERY`] entries before the next one.
 const SNAPSHOT_STEP_BYTES: usize = 16 << 20;
+/// The size of the first [`SMALL_STEPS_MAX`] parts. Without them, a state of many small values would
+/// cost more per entry the more it grows.
+const SMALL_STEP_BYTES: usize = 1 << 20;
+const SMALL_STEPS_MAX: usize = 8;
 
 /// The applied part of the log.
 #[derive(Debug, Default)]
@@ -66,7 +70,8 @@ impl LogGrowth {
             self.purged_up_to = purgeable;
             return purgeable.map(Compaction::Purge);
         }
-        let steps = (snapshot_bytes / SNAPSHOT_STEP_BYTES).max(1) as u64;
+        let small_steps = (snapshot_bytes / SMALL_STEP_BYTES).clamp(1, SMALL_STEPS_MAX);
+        let steps = (snapshot_bytes / SNAPSHOT_STEP_BYTES).max(small_steps) as u64;
         let is_due = self.entries_since_snapshot >= steps * SNAPSHOT_EVERY
             || self.bytes_since_snapshot >= (snapshot_bytes / 4).max(limits::RAFT_REPLAY_BYTES_MAX);
         is_due.then_some(Compaction::Snapshot)
@@ -90,6 +95,7 @@ mod tests {
     #[test]
     fn large_entries_bring_a_snapshot_forward_and_a_large_state_delays_it() {
         assert_eq!(entries_until_snapshot(100, MIB), Some(4_096));
+        assert_eq!(entries_until_snapshot(100, 4 * MIB), Some(16_384));
         assert_eq!(entries_until_snapshot(MIB, MIB), Some(8));
         assert_eq!(entries_until_snapshot(MIB, 256 * MIB), Some(64));
         assert_eq!(entries_until_snapshot(100, 256 * MIB), Some(65_536));

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use rollcall_core::meta::config::{
-    ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey,
+    ConfigAttributes, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey, HistoryCursor,
 };
 use rollcall_core::meta::{Blacklist, OffApp, OffClient, Switch};
 use rollcall_core::model::names::DataInfoId;
@@ -588,4 +588,46 @@ fn a_config_entry_that_a_failed_write_has_left_is_removed_by_the_next() {
 
     drop(store);
     assert_eq!(reopened(&directory), state);
+}
+
+#[test]
+fn commands_from_before_and_after_an_upgrade_are_replayed_under_their_own_limits() {
+    let directory = TempDir::new().expect("a directory");
+    let (mut store, mut state) = SettingsStore::open(directory.path()).expect("a new file");
+    for number in 0..rollcall_core::limits::PROVIDED_VALUES_MAX {
+        state
+            .apply(put(&number.to_string(), 1, ""))
+            .expect("there is room");
+    }
+    store.replace(&state, None).expect("a working disk");
+    let remove = |name| MetaCommand::Remove {
+        data_info_id: DataInfoId::new(name, "", ""),
+        version: 1,
+    };
+    let upgrade = MetaCommand::Upgrade(HistoryCursor {
+        history: 1,
+        last_id: 0,
+    });
+    let key = MetaCommand::Put {
+        data_info_id: DataInfoId::new("key", "", "ACCESS_KEY"),
+        version: 1,
+        value: "{}".into(),
+    };
+
+    // Version 1 of "0" is accepted again only because the shared limit has evicted its removal.
+    for command in [
+        remove("0"),
+        put("other", 1, ""),
+        remove("1"),
+        put("0", 1, ""),
+        upgrade,
+        key,
+    ] {
+        state.apply(command.clone()).expect("there is room");
+        store.record(&command, &state).expect("a working disk");
+    }
+    drop(store);
+
+    let (store, reopened) = SettingsStore::open(directory.path()).expect("a valid file");
+    assert!(reopened == state && store.is_log_upgraded);
 }

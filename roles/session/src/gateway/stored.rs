@@ -84,13 +84,32 @@ impl StoredInstances {
     /// Applies a change of the stored value `id`, or of all values if it is `None`.
     pub fn on_stored_change(self: &Rc<Self>, id: Option<&DataInfoId>, meta: &MetaState) {
         let (now, guard) = (Clock::monotonic(), self.gateway.guard().borrow().clone());
-        match id.filter(|id| !AccessKey::is_key_id(id)) {
+        match id {
             None => self.listing.borrow_mut().reload_all(now, meta, &guard),
+            Some(id) if AccessKey::is_key_id(id) => {
+                self.listing.borrow_mut().on_keys_changed(now, meta, &guard)
+            }
             Some(id) if StoredListing::is_relevant(id) => {
                 self.listing.borrow_mut().reload(now, id, meta, &guard);
             }
             Some(_) => return,
         }
+        self.on_reloaded();
+    }
+
+    /// Whether [`Self::continue_reload`] has work.
+    pub fn is_reloading(&self) -> bool {
+        self.listing.borrow().is_reloading()
+    }
+
+    /// Reloads the next slice of the stored values.
+    pub fn continue_reload(self: &Rc<Self>, meta: &MetaState) {
+        let (now, guard) = (Clock::monotonic(), self.gateway.guard().borrow().clone());
+        self.listing.borrow_mut().continue_reload(now, meta, &guard);
+        self.on_reloaded();
+    }
+
+    fn on_reloaded(self: &Rc<Self>) {
         self.perform_effects();
         if !self.listing.borrow().is_empty() && !self.has_task.replace(true) {
             rt::spawn(Rc::clone(self).run_rounds());

@@ -124,7 +124,7 @@ impl AdminSettings {
     pub(crate) async fn upgrade(&self, commit: &Commit) -> Result<(), ProposalError> {
         if self.state().is_upgraded() {
             return Ok(());
-        } else if !self.config_writer.is_enabled {
+        } else if !self.config_writer.is_enabled && !self.state().is_near_shared_limits() {
             // Operators turn it off to keep a downgrade possible.
             return outcome_of(Err(ConfigRefusal::Disabled)).map(drop);
         }

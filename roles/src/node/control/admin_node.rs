@@ -212,11 +212,15 @@ impl admin::AdminNode for Control {
         Box::pin(Rc::clone(&self.settings).read_history(move |it| it.version(id)))
     }
 
+    fn on_setting_refused(&self) {
+        self.refused_settings.update(|count| count + 1);
+    }
+
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {
-        let admitted = self.settings.state().admit(&command);
+        let admitted = self.settings.admit(&command);
         let commit = self.committer();
         let result: Pending<_> = match (admitted, command) {
-            (Err(why), _) => Box::pin(ready(Err(ProposalError::Oversized(why)))),
+            (Err(why), _) => Box::pin(ready(Err(why))),
             (Ok(()), MetaCommand::Config(command)) => self.write_config(ConfigWrite::new(
                 command,
                 ConfigAuthor::default(),

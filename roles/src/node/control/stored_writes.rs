@@ -63,9 +63,10 @@ impl Control {
         })
     }
 
-    /// The writer, with the current access keys.
+    /// The writer, with the current access keys and memory limit.
     fn writer(&self) -> RefMut<'_, StoredWriter> {
         let mut writer = self.stored.writer.borrow_mut();
+        writer.set_memory(self.settings.instance_memory());
         let keys_version = Some(self.settings.keys_version());
         if self.stored.keys_version.replace(keys_version) != keys_version {
             writer.reload_keys(&self.settings.state());

@@ -41,6 +41,20 @@ impl Worker {
         true
     }
 
+    /// Reloads a slice of the persistent instances. Returns false if no reload is running.
+    pub(super) fn poll_stored(&mut self) -> bool {
+        let is_reloading = self
+            .frontends
+            .apis
+            .stored
+            .as_ref()
+            .is_some_and(|it| it.is_reloading());
+        if is_reloading {
+            self.update_stored(StoredInstances::continue_reload);
+        }
+        is_reloading
+    }
+
     /// Answers DNS questions. Returns false if there were none.
     pub(super) fn poll_dns(&mut self) -> bool {
         let now = self.now().monotonic;
