@@ -114,7 +114,6 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     // their locked memory too.
     let runtime =
         host::select_runtime(&config.node, assignments.len()).map_err(StartError::unavailable)?;
-
     let (meshes, control_mesh) = connect_meshes(&assignments, &control);
     let persisted = PersistedState {
         journals: find_journals(&config, &directory, assignments.len())?,

@@ -7,6 +7,7 @@ use rollcall_core::meta::Switch;
 
 use super::{Route, change, get, vital};
 use crate::Role;
+use crate::endpoint::KeyAction::{AcceptNacosTokens, RefuseNacosTokens};
 use crate::endpoint::{AdminChange, ConfigAction, Endpoint, KeyAction, OverrideAction};
 
 const fn post(path: &'static str, what: AdminChange) -> Route {
@@ -15,6 +16,10 @@ const fn post(path: &'static str, what: AdminChange) -> Route {
 
 const fn config(path: &'static str, action: ConfigAction) -> Route {
     post(path, AdminChange::Config(action))
+}
+
+const fn key(path: &'static str, action: KeyAction) -> Route {
+    post(path, AdminChange::Key(action))
 }
 
 const fn common(role: Role) -> [Route; 42] {
@@ -45,23 +50,17 @@ const fn common(role: Role) -> [Route; 42] {
         ),
         post("/api/nacos/last-ref-time", AdminChange::TimeScale),
         get("/api/access", Produces::Json, Endpoint::Keys),
-        post("/api/access/add", AdminChange::Key(KeyAction::Add)),
-        post("/api/access/remove", AdminChange::Key(KeyAction::Remove)),
-        post("/api/access/rotate", AdminChange::Key(KeyAction::Rotate)),
-        post("/api/access/import", AdminChange::Key(KeyAction::Import)),
+        key("/api/access/add", KeyAction::Add),
+        key("/api/access/remove", KeyAction::Remove),
+        key("/api/access/rotate", KeyAction::Rotate),
+        key("/api/access/import", KeyAction::Import),
         get(
             "/api/access/nacos-tokens",
             Produces::Json,
             Endpoint::NacosTokens,
         ),
-        post(
-            "/api/access/nacos-tokens/accept",
-            AdminChange::Key(KeyAction::AcceptNacosTokens),
-        ),
-        post(
-            "/api/access/nacos-tokens/refuse",
-            AdminChange::Key(KeyAction::RefuseNacosTokens),
-        ),
+        key("/api/access/nacos-tokens/accept", AcceptNacosTokens),
+        key("/api/access/nacos-tokens/refuse", RefuseNacosTokens),
         get("/api/instances", Produces::Json, Endpoint::Instances),
         get(
             "/api/instances/overrides",
