@@ -161,6 +161,11 @@ impl<H: GatewayHost> GatewayTable<H> {
             .open(self.now, kind, (peer, local), Some(permit)))
     }
 
+    /// The application that a client has named, or an empty text.
+    pub fn app(&self, id: ConnectId) -> &str {
+        self.connections.get(id).map_or("", |it| &it.app)
+    }
+
     /// Records the application that a client has named.
     pub fn set_app(&mut self, id: ConnectId, app: &str) {
         if let Some(connection) = self.connections.get_mut(id) {

@@ -4,6 +4,7 @@
 //! The HTTP server holds no registry state. It sends a query to one core or to all, and merges the
 //! results. Results come in pages, so a large query never keeps a core from its clients for long.
 
+pub mod listeners;
 pub mod names;
 mod page_builder;
 pub mod topic;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::meta::config::ConfigKey;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
 use crate::model::publisher::Publisher;
@@ -127,6 +129,8 @@ pub enum Query {
     },
     /// A page of sorted service names. Returns [`QueryResult::Names`].
     Names(Arc<names::NameQuery>),
+    /// The clients that listen to a configuration entry. Returns [`QueryResult::Listeners`].
+    Listeners(Arc<ConfigKey>),
 }
 
 /// A one-time operator command for the cores of this node. It is not stored.
@@ -294,6 +298,8 @@ pub enum QueryResult {
     Listed(ListedPublishers),
     /// For [`Query::Names`]. `None` while the core updates its directory, which each query advances.
     Names(Option<names::NamePage>),
+    /// For [`Query::Listeners`].
+    Listeners(listeners::ListenerList),
 }
 
 /// Publishers in the list of one service. The records are shared, so the core copies no data.

@@ -1,6 +1,7 @@
 //! Configuration entries as operators manage them: `rollcall config`, backups and the admin API.
 
 mod backup;
+mod history;
 mod import;
 mod permissions;
 
@@ -141,13 +142,13 @@ fn bad_input_is_refused_with_its_cause_and_changes_nothing() {
     let cases: [(&str, &[u8], i32, &str); 9] = [
         ("config set a", b" \n", 64, "the content is empty"),
         ("config set a", b"a\n\xff", 64, "not UTF-8 (line 2)"),
-        ("config set a", &too_large, 64, "limit is 1048576 bytes"),
+        ("config set a", &too_large, 64, "limit is 8388608 bytes"),
         ("config set a --file absent", b"", 64, "cannot read absent"),
         ("config set a/b", b"1", 64, "invalid dataId"),
         ("config set a --type ini", b"1", 64, "must be one of text"),
         ("config set a --if-md5 0", b"1", 64, "32 hexadecimal"),
-        ("config get a --namespace a.b", b"", 64, "invalid namespace"),
-        ("config set cipher-a", b"1", 1, "encrypted entries"),
+        ("config get a --namespace a/b", b"", 64, "invalid namespace"),
+        ("config export .", b"", 64, "not a regular file"),
     ];
     for (line, input, code, why) in cases {
         operator.fails(line, input, code, &[why]);

@@ -15,7 +15,7 @@ const TOKEN: &str = "a-token-nobody-guesses";
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
 /// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files that `run` writes.
-const ADMIN_COMMANDS: [&str; 32] = [
+const ADMIN_COMMANDS: [&str; 36] = [
     "status",
     "status --json",
     "status --wait 0",
@@ -47,6 +47,10 @@ const ADMIN_COMMANDS: [&str; 32] = [
     "config set a 1",
     "config delete a",
     "config list",
+    "config history",
+    "config diff a",
+    "config rollback a",
+    "config export a.zip",
     "config import EXPORT",
 ];
 /// Every command that inspects a session.

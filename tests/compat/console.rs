@@ -1,6 +1,8 @@
 //! The console in a real browser.
 
 use rollcall_tests::browser::Browser;
+use rollcall_tests::config;
+use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::{ClientKind, Options, Registration, Rollcall, SimClient, Text, http};
 use serde_json::{Value, json};
 
@@ -194,10 +196,11 @@ fn a_browser_lists_creates_edits_and_deletes_configuration_entries() {
     browser.click("New entry…");
     browser.fill("Name (dataId)", "shop.yml");
     browser.fill("Content", "{\n}");
-    browser.click("Save");
+    browser.click("Review changes");
     browser.wait_for("[role=alert]", "already exists");
     browser.fill("Name (dataId)", "new.json");
-    browser.click("Save");
+    browser.click("Review changes");
+    browser.click("Publish");
     browser.wait_for("dd", "json");
     assert_eq!(stored(&node, "new.json")["content"], "{\n}");
     browser.click("Delete…");
@@ -212,20 +215,104 @@ fn a_browser_lists_creates_edits_and_deletes_configuration_entries() {
 fn edit_without_and_with_a_conflict(browser: &mut Browser, node: &Rollcall) {
     let before = stored(node, "shop.yml");
     browser.click("Edit…");
-    browser.click("Save");
+    browser.click("Review changes");
+    browser.click("Publish");
     browser.wait_for("[role=status]", "Done.");
     assert_eq!(stored(node, "shop.yml"), before);
 
     browser.click("Edit…");
     browser.fill("Content", "\nmine: <b>\n");
+    browser.click("Review changes");
+    browser.wait_for(".diff ins", "mine: <b>");
     set_shop(node, "theirs: 1\r\n");
-    browser.click("Save");
+    browser.click("Publish");
     browser.wait_for("[role=alert]", "someone else has changed");
     browser.wait_for("pre", "theirs: 1");
     assert_eq!(stored(node, "shop.yml")["content"], "theirs: 1\r\n");
-    browser.click("Save");
+    browser.screenshot("config-conflict");
+    browser.click("Publish anyway");
     browser.wait_for("[role=status]", "Done.");
     assert_eq!(stored(node, "shop.yml")["content"], "\r\nmine: <b>\r\n");
+}
+
+#[test]
+fn a_browser_keeps_a_bad_edit_through_failures_publishes_it_and_rolls_it_back() {
+    const GOOD: &str = "server:\n  port: 80\n  name: shop\n";
+    const BAD: &str = "server:\n  port: 81\n name: shop\n";
+    let mut browser = Browser::start();
+    let node = Rollcall::with(Options::cores(1).with_nacos().set("admin.token", TOKEN));
+    set_shop(&node, GOOD);
+    let open_editor = |browser: &mut Browser| {
+        browser.open(&format!(
+            "http://{}/console/config/edit?dataId=shop.yml",
+            node.addresses.meta
+        ));
+        browser.click("Sign in");
+        browser.fill("Secret", TOKEN);
+        browser.click("Sign in");
+    };
+    open_editor(&mut browser);
+    browser.fill("Content", "a: 1");
+    browser.click("Review changes");
+    browser.wait_for("button", "Publish");
+    browser.fill("Content", BAD);
+    assert_eq!(browser.count("button", "Publish"), 0);
+    browser.set_offline(true);
+    browser.click("Review changes");
+    browser.wait_for("#failure", "did not respond");
+    browser.set_offline(false);
+    browser.click("Review changes");
+    browser.wait_for("[role=alert]", "not valid YAML: line 3");
+    browser.clear_cookies();
+    browser.click("Publish anyway");
+    browser.wait_for("#failure", "not signed in");
+    browser.screenshot("config-review");
+    assert!(
+        browser
+            .take_errors()
+            .iter()
+            .all(|it| it.contains("Failed to load"))
+    );
+
+    open_editor(&mut browser);
+    browser.wait_for("#restored", "draft is restored");
+    browser.click("Review changes");
+    browser.wait_for(".diff del", "port: 80");
+    assert_eq!(stored(&node, "shop.yml")["content"], GOOD);
+    browser.click("Publish anyway");
+    browser.wait_for("#versions tr:has-text('console')", "admin token");
+    assert_eq!(stored(&node, "shop.yml")["content"], BAD);
+    browser.screenshot("config-entry");
+
+    browser.click("Undo…");
+    browser.wait_for(".diff ins", "port: 80");
+    browser.screenshot("config-rollback");
+    browser.click("Roll back");
+    browser.wait_for("[role=status]", "Done.");
+    assert_eq!(stored(&node, "shop.yml")["content"], GOOD);
+    restore_a_deleted_entry_and_see_its_listener(&mut browser, &node);
+    assert_eq!(stored(&node, "shop.yml")["content"], GOOD);
+    assert_eq!(browser.take_errors(), [""; 0]);
+}
+
+/// Starts on the page of `shop.yml`.
+fn restore_a_deleted_entry_and_see_its_listener(browser: &mut Browser, node: &Rollcall) {
+    browser.click("Delete…");
+    browser.click("Delete entry");
+    browser.click("Deleted entries");
+    browser.wait_for("#versions", "shop.yml");
+    browser.screenshot("config-deleted");
+    browser.click("Show version");
+    browser.wait_for(".diff del", "port: 80");
+    browser.screenshot("config-version");
+    browser.click("state before it");
+    browser.wait_for("h1", "Roll back to");
+    browser.click("Roll back");
+    let mut client = NacosGrpcClient::connect(node.nacos_grpc());
+    config::listen(&mut client, &["shop.yml"]);
+    browser.click("Listeners");
+    browser.wait_for("#listeners", "gRPC");
+    browser.screenshot("config-listeners");
 }
 
 fn call(node: &Rollcall, method: &str, path: &str, body: &Value) -> Value {

@@ -51,6 +51,16 @@ impl Browser {
         self.execute(json!({ "do": "click", "text": text }));
     }
 
+    /// Cuts the browser off from the network, or connects it again.
+    pub fn set_offline(&mut self, is_offline: bool) {
+        self.execute(json!({ "do": "offline", "value": is_offline }));
+    }
+
+    /// Deletes the cookies, as their expiry does.
+    pub fn clear_cookies(&mut self) {
+        self.execute(json!({ "do": "forget" }));
+    }
+
     /// Waits for an element that matches `selector` and has this text.
     pub fn wait_for(&mut self, selector: &str, text: &str) {
         self.execute(json!({ "do": "see", "selector": selector, "text": text }));

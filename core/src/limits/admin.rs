@@ -15,9 +15,40 @@ pub const TOKEN_TTL_MS: u64 = 5 * 60 * 60_000;
 pub const ACCESS_KEYS_MAX: usize = 10_000;
 /// Maximum number of configuration entries in one page of a list, and in one request of an import.
 pub const CONFIG_REQUEST_ENTRIES_MAX: usize = 1_000;
-/// Maximum size of an admin request that carries configuration entries. It holds the largest entry,
-/// in which a byte may take six as JSON or in a form.
-pub const CONFIG_REQUEST_BYTES_MAX: usize = 7 * super::CONFIG_OLDER_CONTENT_BYTES_MAX;
+/// Maximum size of an admin request that carries configuration entries. It holds the largest entry
+/// in Base64, and fits in the memory that a port has for requests.
+pub const CONFIG_REQUEST_BYTES_MAX: usize = super::CONFIG_CONTENT_BYTES_MAX / 4 * 7;
+const _: () = assert!(CONFIG_REQUEST_BYTES_MAX < super::HTTP_ADMIN_PARTIAL_BYTES_MAX);
+/// Maximum number of pages of the config history that one search reads.
+pub const CONFIG_HISTORY_SCAN_PAGES_MAX: usize = 20;
+/// How long a read of the config history waits for a majority to confirm that the node is current.
+pub const CONFIG_HISTORY_CATCH_UP_WAIT: Duration = Duration::from_secs(2);
+/// The admin ports hold only one version with more content than this at a time.
+pub const CONFIG_LARGE_VERSION_BYTES: usize = 256 << 10;
+/// How long a request waits for its turn to load such a version, or to compare two texts.
+pub const CONFIG_TURN_WAIT: Duration = Duration::from_secs(5);
+/// After this time a diff settles for a longer result, and a syntax check gives up.
+pub const CONFIG_ANALYSIS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum size of the content that the console shows, edits and checks. In a form, a byte may take six.
+pub const CONSOLE_CONFIG_BYTES_MAX: usize = 2 << 20;
+/// Maximum number of lines that the console matches between two texts. Each takes about 100 bytes.
+pub const CONSOLE_COMPARED_LINES_MAX: usize = 100_000;
+/// Maximum number of lines of a diff that the console shows.
+pub const CONSOLE_DIFF_LINES_MAX: usize = 2_000;
+/// Maximum size of those lines.
+pub const CONSOLE_DIFF_BYTES_MAX: usize = 512 << 10;
+/// Maximum nesting of a YAML text whose syntax is checked.
+pub const SYNTAX_DEPTH_MAX: usize = 200;
+/// Maximum length of text that a syntax check holds as tokens, which take up to 100 times as much.
+pub const SYNTAX_BUFFERED_BYTES_MAX: usize = 128 << 10;
+/// Maximum number of tables of a TOML text, or attributes of an XML text, whose syntax is checked.
+pub const SYNTAX_ITEMS_MAX: usize = 10_000;
+/// Maximum number of nodes of such an XML text.
+pub const SYNTAX_XML_NODES_MAX: u32 = 100_000;
+/// Maximum number of its namespace declarations, which take cubic time.
+pub const SYNTAX_XML_NAMESPACES_MAX: usize = 200;
+/// The stack of a syntax check. The TOML parser allows 6,400 levels of tables.
+pub const SYNTAX_STACK_BYTES: usize = 32 << 20;
 /// Interval between the console's metric samples. The console shows the last ten minutes.
 pub const CONSOLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of console samples retained: ten minutes, plus one earlier sample.

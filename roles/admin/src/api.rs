@@ -4,6 +4,7 @@ mod address_lists;
 pub(super) mod backup;
 pub(super) mod busiest;
 pub(super) mod centers;
+mod chunked;
 pub(super) mod clients;
 pub(super) mod cluster;
 pub(super) mod configs;
@@ -37,11 +38,14 @@ use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{AccessKey, AdminRole};
 use rollcall_core::meta::centers::Center;
-use rollcall_core::model::names::DataInfoId;
+use rollcall_core::meta::config::ConfigAuthor;
+use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_io::http::HttpRequest;
 
 use crate::auth::access::permission_denied;
 use crate::auth::config_rights::ConfigRights;
+use crate::configs::ConfigEditor;
+use crate::node::AdminNode;
 use discovery::DiscoveryWarnings;
 
 /// An admitted request, as a handler receives it.
@@ -53,12 +57,35 @@ pub(super) struct ApiCall {
     pub(super) admin_role: AdminRole,
     /// Who sent a change, for the history. Empty for other requests.
     pub(super) caller: String,
+    /// The name of the caller's key or other credential.
+    pub(super) credential: Name,
     pub(super) configs: ConfigRights,
     pub(super) params: Params,
     pub(super) warnings: Rc<DiscoveryWarnings>,
 }
 
 impl ApiCall {
+    /// Changes configuration entries in the caller's name.
+    pub(super) fn config_editor<'a>(
+        &'a self,
+        node: &'a dyn AdminNode,
+        protocol: &str,
+    ) -> ConfigEditor<'a> {
+        ConfigEditor {
+            node,
+            rights: &self.configs,
+            author: self.author(protocol),
+        }
+    }
+
+    fn author(&self, protocol: &str) -> ConfigAuthor {
+        ConfigAuthor {
+            name: self.credential.clone(),
+            address: Some(self.request.peer.ip().to_canonical()),
+            protocol: protocol.into(),
+        }
+    }
+
     fn headers(&self) -> &HeaderMap {
         &self.request.head.headers
     }

@@ -1,7 +1,7 @@
 //! The web console.
 //!
-//! Pages are rendered on the server from live queries. A small script refreshes them, and
-//! everything else works without it. Pages load nothing from other origins and have no inline
+//! Pages are rendered on the server from live queries. A small script refreshes them and keeps drafts.
+//! Everything else works without it. Pages load nothing from other origins and have no inline
 //! scripts or styles, so names that clients chose are always plain text. The admin server
 //! authorizes console requests like any others.
 
@@ -260,7 +260,10 @@ impl ConsoleAsset {
             Self::Style => ("text/css; charset=utf-8", include_str!("console/style.css")),
             Self::Script => (
                 "text/javascript; charset=utf-8",
-                include_str!("console/live.js"),
+                concat!(
+                    include_str!("console/live.js"),
+                    include_str!("console/editor.js")
+                ),
             ),
             Self::Icon => ("image/svg+xml", include_str!("console/icon.svg")),
         };

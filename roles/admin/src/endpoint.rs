@@ -30,8 +30,9 @@ pub(super) enum Endpoint {
     Overrides,
     History,
     Subscribers,
-    Config,
-    Configs,
+    Config(ConfigRead),
+    /// Shows what a form of the console would change.
+    ConfigReview,
     Root,
     Console(ConsolePage),
     SignIn,
@@ -52,8 +53,10 @@ impl Endpoint {
     /// handler checks it for each entry.
     pub(super) fn config_permission(self) -> Option<Permission> {
         match self {
-            Self::Config | Self::Configs => Some(Permission::ReadConfig),
-            Self::Change(AdminChange::Config(_)) => Some(Permission::WriteConfig),
+            Self::Config(_) => Some(Permission::ReadConfig),
+            Self::ConfigReview | Self::Change(AdminChange::Config(_)) => {
+                Some(Permission::WriteConfig)
+            }
             _ => None,
         }
     }
@@ -78,7 +81,7 @@ impl Endpoint {
                 | Self::Cluster
                 | Self::Slot
                 // A node that restarts without a leader has its saved entries.
-                | Self::Config
+                | Self::Config(ConfigRead::Entry)
                 | Self::Root
                 | Self::Console(_)
                 | Self::SignIn
@@ -241,14 +244,27 @@ pub(super) enum OverrideAction {
     Lift,
 }
 
+/// A read of configuration entries through the API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ConfigRead {
+    Entry,
+    List,
+    Export,
+    History,
+    Version,
+    Listeners,
+}
+
 /// A change of configuration entries, through the API or a form of the console.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ConfigAction {
     Set,
     Delete,
     Import,
+    Rollback,
     SetFromForm,
     DeleteFromForm,
+    RollbackFromForm,
 }
 
 /// A page of the console about configuration entries.
@@ -258,6 +274,10 @@ pub(super) enum ConfigPage {
     Show,
     Edit,
     Delete,
+    History,
+    Version,
+    Rollback,
+    Listeners,
 }
 
 /// Whether to disable or enable clients.
@@ -342,6 +362,13 @@ pub(super) mod console_path {
     pub(crate) const CONFIG_EDIT: &str = "/console/config/edit";
     /// The page that confirms a deletion. A POST performs it.
     pub(crate) const CONFIG_DELETE: &str = "/console/config/delete";
+    /// A POST of the form shows what saving it would change.
+    pub(crate) const CONFIG_REVIEW: &str = "/console/config/review";
+    pub(crate) const CONFIG_HISTORY: &str = "/console/config/history";
+    pub(crate) const CONFIG_VERSION: &str = "/console/config/version";
+    /// The page that confirms a rollback. A POST performs it.
+    pub(crate) const CONFIG_ROLLBACK: &str = "/console/config/rollback";
+    pub(crate) const CONFIG_LISTENERS: &str = "/console/config/listeners";
 }
 
 /// A static file of the console.

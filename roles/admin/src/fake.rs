@@ -69,6 +69,8 @@ pub(super) struct FakeNode {
     pub(super) unapplied: RefCell<Vec<MetaCommand>>,
     /// What its peers answer, in the order of the queries; after that they do not respond.
     pub(super) peer_answers: RefCell<Vec<String>>,
+    /// The config history, oldest first.
+    pub(super) versions: RefCell<Vec<ConfigVersion>>,
 }
 
 pub(super) const CLIENT: &str = "127.0.0.1:58568";
@@ -168,6 +170,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         large_response_permit: LargeResponsePermit::default(),
         cluster: RefCell::default(),
         unapplied: RefCell::default(),
+        versions: RefCell::default(),
         peer_answers: RefCell::default(),
     }
 }
@@ -259,6 +262,7 @@ impl FakeNode {
         match query {
             Query::Counts => QueryResult::Counts(core.counts()),
             Query::Names(_) => unreachable!("the admin ports list no names by page"),
+            Query::Listeners(_) => QueryResult::Listeners(Default::default()),
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),
             Query::Publishers {
                 selection: services,
@@ -537,12 +541,29 @@ impl AdminNode for Rc<FakeNode> {
         self.propose(MetaCommand::Config(command.expect("no memory limit")))
     }
 
-    fn config_versions(&self, _: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
-        Box::pin(std::future::ready(Ok(VersionPage::default())))
+    fn config_versions(&self, query: VersionQuery) -> Pending<Result<VersionPage, QueryError>> {
+        let all = self.versions.borrow();
+        let of_key = all
+            .iter()
+            .rev()
+            .filter(|it| query.key.as_ref().is_none_or(|key| *key == it.key));
+        let total = of_key.clone().count();
+        let page = of_key
+            .filter(|it| query.below.is_none_or(|id| it.id < id))
+            .skip(query.skip)
+            .take(query.limit);
+        let versions = page.map(ConfigVersion::summary).collect();
+        Box::pin(std::future::ready(Ok(VersionPage { total, versions })))
     }
 
-    fn config_version(&self, _: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {
-        Box::pin(std::future::ready(Ok(None)))
+    fn config_version(&self, id: u64) -> Pending<Result<Option<ConfigVersion>, QueryError>> {
+        let version = self
+            .versions
+            .borrow()
+            .iter()
+            .find(|it| it.id == id)
+            .cloned();
+        Box::pin(std::future::ready(Ok(version)))
     }
 
     fn propose(&self, command: MetaCommand) -> Pending<Result<ProposalOutcome, ProposalError>> {

@@ -182,6 +182,7 @@ pub(super) fn unexpected_answer(core: CoreId, answer: &QueryResult) -> QueryErro
         QueryResult::Topics(_) => "parts",
         QueryResult::Listed(_) => "a list",
         QueryResult::Names(_) => "names",
+        QueryResult::Listeners(_) => "listeners",
     };
     QueryError {
         core: Some(core),

@@ -11,6 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use rollcall_core::history::HistoryFilter;
 use rollcall_core::meta::balance::Transfers;
+use rollcall_core::meta::config::ConfigKey;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::NameSearch;
 use rollcall_core::protocol::instance_text::InstanceAddress;
@@ -50,6 +51,7 @@ impl AdminPeerQuery {
     /// The lowest link protocol that has this query.
     pub fn protocol(&self) -> u8 {
         match self {
+            Self::Console(Survey::Listeners(_)) => 8,
             Self::Catalog(CatalogPeerQuery::Names(_)) => 7,
             Self::Overrides(_) => 3,
             Self::Operator(_) | Self::Balance(_) | Self::Catalog(_) => 4,
@@ -167,6 +169,8 @@ pub enum Survey {
     Scan(ScanRequest),
     /// The version and the instance counts of each of these services.
     Health(Vec<DataInfoId>),
+    /// The listeners of a configuration entry.
+    Listeners(ConfigKey),
 }
 
 /// Selects a page of services.

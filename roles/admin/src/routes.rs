@@ -1,6 +1,7 @@
 //! The route tables of the three ports: method, path pattern, content type, priority and handler.
 
 mod common;
+mod configs;
 mod console;
 mod inspection;
 mod nacos;
@@ -34,7 +35,10 @@ impl Route {
 
     /// Whether the body may hold the content of configuration entries.
     pub(super) fn carries_configs(&self) -> bool {
-        matches!(self.endpoint, Endpoint::Change(AdminChange::Config(_)))
+        matches!(
+            self.endpoint,
+            Endpoint::ConfigReview | Endpoint::Change(AdminChange::Config(_))
+        )
     }
 
     /// Whether its body may hold a password, a hash or a signing key.
@@ -46,6 +50,7 @@ impl Route {
     pub(super) fn required_role(&self) -> AdminRole {
         match self.endpoint {
             Endpoint::Change(change) => change.required_role(),
+            Endpoint::ConfigReview => AdminRole::Administer,
             _ if self.urgency == Urgency::Vital => AdminRole::Nothing,
             _ => AdminRole::Read,
         }
@@ -119,7 +124,7 @@ pub(super) fn all(role: Role) -> Vec<&'static Route> {
     table(role).into_iter().flatten().collect()
 }
 
-fn table(role: Role) -> [&'static [Route]; 6] {
+fn table(role: Role) -> [&'static [Route]; 7] {
     let (pages, actions) = (console::PAGES, console::ACTIONS);
     let searches = inspection::ROUTES;
     match role {
@@ -127,12 +132,29 @@ fn table(role: Role) -> [&'static [Route]; 6] {
             sofa::SESSION,
             common::SESSION,
             searches,
+            configs::ROUTES,
             nacos::ROUTES,
             pages,
             actions,
         ],
-        Role::Meta => [sofa::META, common::META, searches, &[], pages, actions],
-        Role::Data => [sofa::DATA, common::DATA, searches, &[], pages, actions],
+        Role::Meta => [
+            sofa::META,
+            common::META,
+            searches,
+            configs::ROUTES,
+            &[],
+            pages,
+            actions,
+        ],
+        Role::Data => [
+            sofa::DATA,
+            common::DATA,
+            searches,
+            configs::ROUTES,
+            &[],
+            pages,
+            actions,
+        ],
     }
 }
 

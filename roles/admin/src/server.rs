@@ -156,6 +156,7 @@ impl AdminServer {
             capture,
             admin_role: grant.admin_role,
             caller: caller.unwrap_or_default(),
+            credential: grant.credential_name().into(),
             configs: std::mem::take(&mut grant.configs),
             params,
             warnings: Rc::clone(&self.warnings),
@@ -245,8 +246,10 @@ impl AdminServer {
             Endpoint::Busiest => Ok(api::busiest::show(&**node, call).await),
             Endpoint::Search(listing) => api::search::list(node, call, listing).await,
             Endpoint::Backup => api::backup::show(&**node, call).await,
-            Endpoint::Config => api::configs::show(&**node, call),
-            Endpoint::Configs => api::configs::list(&**node, call).await,
+            Endpoint::Config(what) => api::configs::read(&**node, call, what).await,
+            Endpoint::ConfigReview => {
+                console::configs::review(&self.page_context(call), call).await
+            }
             Endpoint::Centers => Ok(api::centers::list(&**node)),
             Endpoint::TimeScale => Ok(api::time_scale::show(&**node)),
             Endpoint::Keys => Ok(api::keys::list(&**node)),
@@ -414,11 +417,11 @@ impl AdminServer {
             ConfigAction::Delete => api::configs::delete(node, call).await,
             ConfigAction::Import => api::configs::import(node, call).await,
             ConfigAction::SetFromForm => {
-                console::configs::save(&self.page_context(call), &call.request).await
+                console::configs::save(&self.page_context(call), call).await
             }
-            ConfigAction::DeleteFromForm => {
-                console::configs::delete(&self.page_context(call)).await
-            }
+            ConfigAction::DeleteFromForm => console::configs::delete(node, call).await,
+            ConfigAction::Rollback => api::configs::history::roll_back(node, call).await,
+            ConfigAction::RollbackFromForm => console::configs::roll_back(node, call).await,
         }
     }
 
@@ -513,7 +516,9 @@ impl HttpService for AdminPort {
     fn body_bytes_max(&self, head: &RequestHead) -> Option<usize> {
         let is_post = head.method == Method::POST;
         let found = is_post.then(|| routes::find(self.role, &head.method, head.uri.path()));
-        let carries_configs = found?.ok()?.route.carries_configs();
+        let route = found?.ok()?.route;
+        let carries_configs =
+            route.carries_configs() || route.endpoint == Endpoint::Change(AdminChange::Restore);
         carries_configs.then_some(limits::CONFIG_REQUEST_BYTES_MAX)
     }
 

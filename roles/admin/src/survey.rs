@@ -7,6 +7,7 @@
 mod address;
 pub(super) mod busiest;
 pub(super) mod connections;
+pub(super) mod listeners;
 pub(super) mod listing;
 pub(super) mod load;
 pub(super) mod registration;
@@ -52,6 +53,9 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
         }
         Survey::Scan(request) => serde_json::to_vec(&scan::local_page(node, request).await.ok()?),
         Survey::Health(of) => serde_json::to_vec(&services::local_health(node, of).await.ok()?),
+        Survey::Listeners(key) => {
+            serde_json::to_vec(&listeners::local_listeners(node, key).await.ok()?)
+        }
         Survey::Load => serde_json::to_vec(&NodeLoad::local(node).await.ok()?),
     };
     json.ok()

@@ -9,6 +9,7 @@ mod meta;
 mod nacos;
 mod peers;
 mod requests;
+mod rollback;
 mod session;
 
 use std::net::SocketAddr;

@@ -26,7 +26,10 @@ use crate::cli::access::PeriodEnd;
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
-pub use configs::{ConfigsCommand, EntryArgs, ImportArgs, ListArgs, OnConflict, SetArgs};
+pub use configs::{
+    ConfigExportArgs, ConfigsCommand, DiffArgs, EntryArgs, ImportArgs, ListArgs, OnConflict,
+    RollbackArgs, SetArgs, VersionsArgs,
+};
 pub use flags::Flags;
 pub use history::HistoryArgs;
 pub use import_nacos::ImportNacosArgs;

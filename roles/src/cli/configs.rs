@@ -1,5 +1,7 @@
 //! `rollcall config`: reads, changes and lists configuration entries through the admin API.
 
+mod export;
+mod history;
 mod import;
 pub(super) mod upload;
 
@@ -7,7 +9,8 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::Path;
 
-use rollcall_admin::configs::{NO_SUCH_ENTRY, record};
+use rollcall_admin::configs::content::request_json;
+use rollcall_admin::configs::{NO_SUCH_ENTRY, NO_SUCH_VERSION, record};
 use rollcall_admin::console::figures;
 use rollcall_core::encoding::saved_text::{self, BYTE_ORDER_MARK};
 use rollcall_core::limits;
@@ -66,6 +69,10 @@ impl ConfigsCommand {
             Self::Set(args) => &args.entry.admin.http,
             Self::List(args) => &args.admin.http,
             Self::Import(args) => &args.admin.http,
+            Self::Export(args) => &args.admin.http,
+            Self::History(args) => &args.admin.http,
+            Self::Diff(args) => &args.entry.admin.http,
+            Self::Rollback(args) => &args.entry.admin.http,
         }
     }
 
@@ -88,6 +95,10 @@ impl ConfigsCommand {
             }
             Self::List(args) => Ok(list(client, args)?),
             Self::Import(args) => import::run(client, args),
+            Self::Export(args) => export::run(client, args),
+            Self::History(args) => history::list(client, args),
+            Self::Diff(args) => history::diff(client, args),
+            Self::Rollback(args) => history::roll_back(client, args),
         }
     }
 }
@@ -98,7 +109,7 @@ impl EntryArgs {
     }
 }
 
-/// Sends a request about one entry, and returns the body of the response.
+/// Sends a request about one entry, and returns the body of the response. `route` may have parameters.
 fn request(
     client: &CommandClient,
     method: &str,
@@ -107,10 +118,16 @@ fn request(
     body: &str,
 ) -> Result<String, StatusError> {
     let [namespace, group, data_id] = [key.namespace(), key.group(), key.data_id()].map(escaped);
-    let path = format!("{route}?namespace={namespace}&group={group}&dataId={data_id}");
+    let separator = if route.contains('?') { '&' } else { '?' };
+    let path = format!("{route}{separator}namespace={namespace}&group={group}&dataId={data_id}");
     let response = client.send(method, &path, body)?;
     match response.message() {
-        Some(why) if response.status == 404 && why.starts_with(NO_SUCH_ENTRY) => {
+        Some(why)
+            if response.status == 404
+                && [NO_SUCH_ENTRY, NO_SUCH_VERSION]
+                    .iter()
+                    .any(|it| why.starts_with(it)) =>
+        {
             Err(StatusError::Refused(why))
         }
         _ => response.accept(client, &path),
@@ -129,11 +146,36 @@ fn set(client: &CommandClient, args: &SetArgs) -> Result<Output, Error> {
     if content.starts_with(BYTE_ORDER_MARK) {
         warn("the content starts with a byte order mark, which clients receive as part of it");
     }
-    let body = json!({
+    if args.content.as_deref().is_some_and(looks_like_file_name) {
+        warn(
+            "the content looks like the name of a file, and is stored as it is; to store a file's content, use --file",
+        );
+    }
+    if record::is_encrypted_name(key.data_id()) && args.encrypted_data_key.is_none() {
+        warn(
+            "Rollcall does not encrypt cipher-* entries; the content is stored as it is, and new content has no data key",
+        );
+    }
+    let mut body = json!({
         "content": content, "type": kind, "app": args.app, "description": args.description,
         "ifMd5": args.if_md5, "ifAbsent": args.if_absent,
     });
-    let response = request(client, "POST", "/api/config/set", &key, &body.to_string())?;
+    // An earlier release refuses these fields even if they are null.
+    for (name, value) in [
+        ("tags", &args.tags),
+        ("encryptedDataKey", &args.encrypted_data_key),
+    ] {
+        if let Some(value) = value {
+            body[name] = value.as_str().into();
+        }
+    }
+    let response = request(
+        client,
+        "POST",
+        "/api/config/set",
+        &key,
+        &request_json(&body),
+    )?;
     let ParsedChange { md5, changed } = client.data(client.confirmed(&response)?)?;
     Ok(Output::line(match changed {
         true => format!("Stored {key} with MD5 {md5}"),
@@ -141,20 +183,48 @@ fn set(client: &CommandClient, args: &SetArgs) -> Result<Output, Error> {
     }))
 }
 
+/// Whether an argument names a file that exists, or has the form of a path to a configuration file.
+fn looks_like_file_name(text: &str) -> bool {
+    // curl reads a file for `@NAME`.
+    let path = Path::new(text.strip_prefix('@').unwrap_or(text));
+    let extension = path
+        .extension()
+        .and_then(|it| it.to_str())
+        .unwrap_or_default();
+    let is_known =
+        record::known_kind(extension).is_ok() || ["conf", "cfg", "ini", "env"].contains(&extension);
+    let is_word = !text.contains(|it: char| it.is_whitespace() || "=:,{<\"".contains(it));
+    path.is_file()
+        || is_word && (is_known || ["./", "../", "~/"].iter().any(|it| text.starts_with(it)))
+}
+
+fn warn_if_stale(is_stale: bool) {
+    if is_stale {
+        warn(
+            "this node may lack recent changes: a majority of the meta nodes has not confirmed its state",
+        );
+    }
+}
+
 /// The content from the argument, the file or standard input.
 fn content(args: &SetArgs) -> Result<String, String> {
     match (args.content.as_deref(), args.file.as_deref()) {
         (Some(content), _) if content != STANDARD_INPUT => Ok(content.to_owned()),
-        (_, Some(path)) if path != Path::new(STANDARD_INPUT) => {
-            let name = path.display().to_string();
-            let file = File::open(path).map_err(|error| format!("cannot read {name}: {error}"))?;
-            read_content(file, &name)
-        }
+        (_, Some(path)) => read_file(path),
         (None, None) if io::stdin().is_terminal() => {
             Err("give the content as an argument, with --file, or on standard input".to_owned())
         }
         _ => read_content(io::stdin(), "standard input"),
     }
+}
+
+fn read_file(path: &Path) -> Result<String, String> {
+    if path == Path::new(STANDARD_INPUT) {
+        return read_content(io::stdin(), "standard input");
+    }
+    let name = path.display().to_string();
+    let file = File::open(path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    read_content(file, &name)
 }
 
 fn read_content(source: impl Read, name: &str) -> Result<String, String> {
@@ -231,4 +301,28 @@ fn fetch_page(
     let ([namespace, group, named], after) = (filters.map(escaped), escaped(after));
     let query = format!("namespace={namespace}&group={group}&named={named}&after={after}");
     client.request_json("GET", &format!("/api/configs?{query}"), "")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_told_from_a_short_value() {
+        for text in ["orders.YML", "@a.json", "/etc/absent.conf", "./absent"] {
+            assert!(looks_like_file_name(text), "{text}");
+        }
+        for text in [
+            "1.5",
+            "-",
+            "json",
+            "example.com",
+            "log=a.xml",
+            "file: a.yml",
+            "http://a/b.json",
+            "/",
+        ] {
+            assert!(!looks_like_file_name(text), "{text}");
+        }
+    }
 }

@@ -58,6 +58,14 @@ const commands = {
     await page.locator('main a, button', { hasText: command.text }).first().click();
   },
 
+  async offline(command) {
+    await page.context().setOffline(command.value);
+  },
+
+  async forget() {
+    await page.context().clearCookies();
+  },
+
   async see(command) {
     await found(command).waitFor();
   },

@@ -18,9 +18,10 @@ fn a_backup_of_many_and_of_the_largest_entries_is_restored_in_a_cluster() {
         let reply = http::post(one.addresses.meta, "/api/configs/import", &body.to_string());
         assert_eq!(reply.status, 200, "{reply:?}");
     }
-    // Each of these bytes takes six in JSON.
-    let largest = vec![1; limits::CONFIG_CONTENT_BYTES_MAX];
-    let line = "config set largest --type xml --app shop --description 说明";
+    // A control character takes six bytes in JSON, so this fits in a request only in Base64.
+    let mut largest = vec![b'a'; limits::CONFIG_CONTENT_BYTES_MAX];
+    largest[..(limits::CONFIG_REQUEST_BYTES_MAX - limits::CONFIG_CONTENT_BYTES_MAX) / 5].fill(1);
+    let line = "config set cipher-最大 --tags a,b --encrypted-data-key k --type xml --app shop --description 说明";
     source.succeeds(line, &largest);
     let backup = source.succeeds("backup", b"");
     let nodes = cluster.start_all();
@@ -38,7 +39,7 @@ fn a_backup_of_many_and_of_the_largest_entries_is_restored_in_a_cluster() {
         "Restored 1 setting and 1201 configuration entries\n"
     );
     assert!(backup == target.succeeds("backup", b""));
-    let line = "config get largest --json";
+    let line = "config get cipher-最大 --json";
     assert!(source.json(line) == target.json(line));
     let over_http = http::get(one.addresses.data, "/api/operators").json();
     assert_eq!(over_http["configs"].as_array().map(Vec::len), Some(1_201));

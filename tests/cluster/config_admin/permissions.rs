@@ -4,11 +4,11 @@ use rollcall_tests::{Options, Rollcall, eventually, http};
 
 use super::{Operator, zipped};
 
-const TOKEN: &str = "a-token-nobody-guesses";
+pub(super) const TOKEN: &str = "a-token-nobody-guesses";
 const PASSWORD: &str = "password: hunter2";
 
 /// Creates a key, and returns its `NAME:SECRET`.
-fn add_key(admin: Operator<'_>, name: &str, flags: &str) -> String {
+pub(super) fn add_key(admin: Operator<'_>, name: &str, flags: &str) -> String {
     let output = admin.succeeds(&format!("access add-key {name} {flags}"), b"");
     let secret = output.split_whitespace().last().expect("a secret");
     format!("{name}:{secret}")
@@ -20,6 +20,14 @@ fn assert_hidden(node: &Rollcall, headers: &str, md5: &str) {
         "/api/config?dataId=shop.yml",
         "/api/configs",
         "/api/operators",
+        "/api/configs/export",
+        "/api/config/history",
+        "/api/config/history?dataId=shop.yml",
+        "/api/config/version?dataId=shop.yml",
+        "/console/config/history",
+        "/console/config/version?dataId=shop.yml&version=3",
+        "/console/config/rollback?dataId=shop.yml&version=3",
+        "/console/config/delete?dataId=shop.yml",
         "/console/configs",
         "/console/config?dataId=shop.yml",
         "/console/config/edit?dataId=shop.yml",
@@ -136,6 +144,7 @@ fn changes_are_audited_without_their_content() {
         ("/api/config/set?dataId=a", r#"{"password":"hunter2"}"#),
         ("/api/config/set?dataId=a", r#""hunter2""#),
         ("/api/config/set?dataId=a&content=hunter2", ""),
+        ("/api/config/rollback?dataId=a&ifMd5=hunter2", ""),
     ] {
         http::post(node.addresses.meta, path, body);
     }

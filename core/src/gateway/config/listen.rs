@@ -1,5 +1,7 @@
 //! A client's request to listen to configuration entries, checked against the guard.
 
+use std::net::SocketAddr;
+
 use crate::auth::Permission;
 use crate::gateway::{Caller, ConfigGrant, Guard, Refusal, RefusalKind};
 use crate::limits;
@@ -108,6 +110,7 @@ pub(super) struct RequestedListen {
 #[derive(Debug)]
 pub struct ListenRequest {
     pub(super) grant: ConfigGrant,
+    pub(super) peer: SocketAddr,
     pub(super) listens: Vec<RequestedListen>,
     /// Why the client will not be notified of some of the entries.
     pub partial_refusal: Option<Refusal>,
@@ -148,6 +151,7 @@ impl ListenRequest {
             Some(refusal) if !listens.iter().any(|it| it.is_allowed) => Err(refusal),
             partial_refusal => Ok(Self {
                 grant,
+                peer: caller.peer,
                 listens,
                 partial_refusal,
             }),

@@ -11,14 +11,16 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use crate::auth::Permission;
 use crate::gateway::{ConfigGrant, Guard, Refusal, RefusalKind};
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::config::{ConfigKey, ConfigStore};
-use crate::model::names::ConnectId;
+use crate::model::names::{ConnectId, Name};
 use crate::protocol::nacos::config::ConfigName;
+use crate::query::listeners::{ListenerList, ListenerRow, ListenerState};
 
 use super::listen::{ListenKey, ListenRequest, Spelling, md5_of, too_many_for_client};
 
@@ -79,6 +81,7 @@ struct SentNotification {
 
 #[derive(Debug, Default)]
 struct Listener {
+    peer: Option<SocketAddr>,
     listens: BTreeMap<ListenKey, Listen>,
     due: BTreeSet<ListenKey>,
     sent: BTreeMap<u64, SentNotification>,
@@ -127,6 +130,45 @@ impl ConfigListeners {
         self.listen_count
     }
 
+    /// The listeners of an entry. `describe` adds what is known about a gRPC connection.
+    pub fn list(
+        &self,
+        key: &ConfigKey,
+        describe: impl Fn(ConnectId, &mut ListenerRow),
+    ) -> ListenerList {
+        let Some(topic) = self.topics.get(key) else {
+            return ListenerList::default();
+        };
+        let rows = topic.listeners.iter().filter_map(|&(id, omits_namespace)| {
+            let key = ListenKey {
+                key: key.clone(),
+                omits_namespace,
+            };
+            let listener = self.listeners.get(&id)?;
+            let (listen, peer) = (listener.listens.get(&key)?, listener.peer?);
+            let mut row = ListenerRow {
+                address: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
+                is_long_poll: matches!(id, ListenerId::Poll(_)),
+                state: match listen.sent.is_some() || listener.due.contains(&key) {
+                    _ if !listen.is_allowed => ListenerState::Denied,
+                    true => ListenerState::Pending,
+                    false => ListenerState::Notified,
+                },
+                app: Name::new(),
+                client: Name::new(),
+                node: Name::new(),
+            };
+            if let ListenerId::Stream(id) = id {
+                describe(id, &mut row);
+            }
+            Some(row)
+        });
+        ListenerList {
+            count: topic.listeners.len(),
+            listeners: rows.take(limits::CONSOLE_REGISTRATIONS_MAX).collect(),
+        }
+    }
+
     /// Records whether other nodes may have newer entries.
     pub fn set_behind(&mut self, may_be_behind: bool) {
         self.may_be_behind = may_be_behind;
@@ -173,6 +215,7 @@ impl ConfigListeners {
         }
         self.check_room(id, request)?;
         let listener = self.listeners.entry(id).or_default();
+        listener.peer = Some(request.peer);
         for requested in &request.listens {
             let mut key = requested.key.clone();
             let entry = self.topics.entry(key.key);

@@ -1,35 +1,26 @@
 //! Backup and restore of the operator settings and the configuration entries as one JSON document.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use rollcall_base::http::access::AccessPolicy;
-use rollcall_base::http::params;
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_core::auth::{AccessKey, AdminRole, public_value};
+use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster_settings::is_record;
-use rollcall_core::meta::config::{ConfigCommand, ConfigStore};
+use rollcall_core::meta::config::{ConfigCommand, ConfigStore, ConfigWrite};
 use rollcall_core::meta::overrides::is_override_id;
 use rollcall_core::meta::{MetaCommand, MetaState, OffApp, OffClient, Switch, replicas_id};
 use rollcall_core::model::names::DataInfoId;
-use rollcall_io::clock::Clock;
-use rollcall_io::executor::rt;
-use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
+use rollcall_io::http::HttpResponse;
 use serde::{Deserialize, Serialize};
 
-use super::{ApiCall, keys, meta, openness};
+use super::{ApiCall, chunked, keys, meta, openness};
 use crate::auth::audit::with_detail;
 use crate::configs::import::audit_detail;
 use crate::configs::record::{self, ConfigRecord};
 use crate::node::AdminNode;
 use crate::settings;
-
-/// How much of a backup is encoded at a time.
-const CHUNK_BYTES: usize = 256 << 10;
-/// The pause after each chunk, in which the executor renews leases and serves other requests.
-const CHUNK_PAUSE: Duration = Duration::from_millis(1);
 
 /// All operator settings. Switches, the blacklist and the replica count are stored as values.
 #[derive(Default, Deserialize)]
@@ -98,31 +89,25 @@ pub(crate) async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRes
         client: off.client,
         app: off.app.map(|app| app.to_string()),
     });
-    let body = HttpBody::produced(async move |sink| {
-        let mut out = BackupWriter {
-            sink,
-            buffer: Vec::new(),
-            started_at: Clock::monotonic(),
-        };
+    chunked::respond(async move |out| {
         out.write_list("{\"values\":[", values).await?;
         out.write_list("],\"clientsOff\":[", clients).await?;
         match &configs {
             // A release without configuration entries refuses even an empty section.
             Some(configs) if configs.is_empty() => {}
             Some(configs) => {
-                let records = configs.iter().map(|entry| ConfigRecord::of(entry));
-                out.write_list("],\"configs\":[", records).await?;
+                out.push("],\"configs\":[");
+                out.write_records(configs, |_| true).await?;
             }
             None => {
                 out.write_list("],\"omitted\":[", ["configs"].iter())
                     .await?
             }
         }
-        out.buffer.extend_from_slice(b"]}");
-        out.sink.send(out.buffer.into()).await;
+        out.push("]}");
         Ok(())
-    });
-    Ok(reply::typed_body(reply::JSON, body.await?))
+    })
+    .await
 }
 
 async fn check_current(node: &dyn AdminNode) -> Result<(), String> {
@@ -169,67 +154,33 @@ fn disabled_clients(meta: &MetaState) -> Vec<OffApp> {
     addresses.chain(apps).collect()
 }
 
-/// Sends a backup in chunks. Unlike a `JsonStream`, it does not wait for the node's main loop, so
-/// a node that cannot join its cluster can still be backed up.
-struct BackupWriter {
-    sink: Sink,
-    buffer: Vec<u8>,
-    started_at: Instant,
-}
-
-impl BackupWriter {
-    async fn write_list(
-        &mut self,
-        before: &str,
-        entries: impl Iterator<Item = impl Serialize>,
-    ) -> Result<(), Interrupted> {
-        self.buffer.extend_from_slice(before.as_bytes());
-        for (number, entry) in entries.enumerate() {
-            if number > 0 {
-                self.buffer.push(b',');
-            }
-            serde_json::to_writer(&mut self.buffer, &entry)
-                .expect("strings, numbers and lists always serialize");
-            if self.buffer.len() >= CHUNK_BYTES {
-                self.flush().await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn flush(&mut self) -> Result<(), Interrupted> {
-        let chunk = std::mem::take(&mut self.buffer);
-        self.sink.send(chunk.into()).await;
-        rt::sleep(CHUNK_PAUSE).await;
-        // A slow reader keeps replaced values in memory.
-        if Clock::monotonic().since(self.started_at) >= limits::HTTP_RESPONSE_TIMEOUT {
-            return Err(Interrupted("the backup was not read in time".to_owned()));
-        }
-        Ok(())
-    }
-}
-
 /// `POST /api/operators`: restores a full or partial backup. Settings that it omits are unchanged.
 pub(crate) async fn restore(
     node: &dyn AdminNode,
     call: &ApiCall,
     access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
-    let body = params::json_body(call.headers(), &call.request.body)?;
-    let backup: Backup = serde_json::from_value(body).map_err(|error| ApiError::Body {
-        why: format!("is not a valid backup: {}", record::without_value(&error)),
-    })?;
+    reply::check_type(call.headers(), reply::JSON)?;
+    let backup: Backup =
+        serde_json::from_slice(&call.request.body).map_err(|error| ApiError::Body {
+            why: match error.is_data() {
+                true => format!("is not a valid backup: {}", record::without_value(&error)),
+                false => format!("is not JSON: {error}"),
+            },
+        })?;
     let entries = record::to_entries(&backup.configs, node.wall_ms());
     let entries = entries.map_err(|why| ApiError::Invalid { why })?;
     let detail = (!entries.is_empty()).then(|| audit_detail(&entries));
     // Values that this node has already are skipped.
     settings::require_current(node).await?;
     // The entries come last, after the keys that protect them.
-    let mut commands = commands(node, backup)?;
+    let commands = commands(node, backup)?;
     let effects = side_effects(&node.meta(), &commands, access.requires_keys);
     let puts = ConfigCommand::put_all(entries, true);
-    commands.extend(puts.into_iter().map(MetaCommand::Config));
-    let response = openness::apply_with_effects(node, access, commands, None, effects).await?;
+    let write = |put| ConfigWrite::new(put, call.author(Protocol::Admin.as_str()), node.wall_ms());
+    let writes = puts.into_iter().map(write).collect();
+    let response =
+        openness::apply_with_effects(node, access, commands, None, effects, writes).await?;
     Ok(match detail {
         Some(detail) => with_detail(response, detail),
         None => response,

@@ -1,26 +1,34 @@
 //! The admin API for configuration entries.
 
+pub(crate) mod history;
+
 use std::sync::Arc;
 
-use hyper::header::{CACHE_CONTROL, HeaderValue};
+use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{self, ApiError, GenericResponse};
+use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
-use rollcall_core::meta::config::{ConfigCondition, ConfigEntry};
-use rollcall_io::http::HttpResponse;
+use rollcall_core::meta::config::{ConfigEntry, DEFAULT_NAMESPACE};
+use rollcall_io::http::{HttpResponse, Interrupted};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::ApiCall;
+use super::chunked::{self, ChunkedJson};
 use crate::auth::audit::with_detail;
 use crate::configs::import::{self, ImportAction};
 use crate::configs::record::{self, ConfigRecord};
 use crate::configs::search::ConfigSearch;
-use crate::configs::{self, ConfigEdit};
+use crate::configs::{self, ConfigEdit, ConfigEditor, content};
+use crate::endpoint::ConfigRead;
 use crate::node::AdminNode;
 use crate::settings;
+use crate::survey::listeners::cluster_listeners;
 
 const KEY_PARAMETERS: [&str; 3] = ["namespace", "group", "dataId"];
+/// The command that marks its writes in the history, with the parameter `via`.
+const IMPORT_COMMAND: &str = "import-nacos";
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -32,14 +40,16 @@ struct EntryJson<'a> {
     kind: &'a str,
     app: &'a str,
     description: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    tags: &'a str,
     bytes: usize,
     created_ms: u64,
     modified_ms: u64,
     /// Only for those who may read the content, because a short one can be found from its MD5.
     #[serde(skip_serializing_if = "Option::is_none")]
     md5: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    content: Option<&'a str>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    encrypted_data_key: &'a str,
 }
 
 impl<'a> EntryJson<'a> {
@@ -56,25 +66,29 @@ impl<'a> EntryJson<'a> {
             created_ms: entry.created_ms(),
             modified_ms: entry.modified_ms(),
             md5: may_read.then(|| entry.md5()),
-            content: None,
+            tags: entry.tags(),
+            encrypted_data_key: "",
         }
     }
 }
 
-#[derive(Serialize)]
-struct ListJson<'a> {
-    configs: Vec<EntryJson<'a>>,
-    next: Option<&'a str>,
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct DeleteRequest {
+    if_md5: Option<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct SetRequest {
+    #[serde(deserialize_with = "content::deserialize")]
     content: Arc<str>,
     #[serde(rename = "type")]
     kind: Option<String>,
     app: Option<String>,
     description: Option<String>,
+    tags: Option<String>,
+    encrypted_data_key: Option<String>,
     if_md5: Option<String>,
     #[serde(default)]
     if_absent: bool,
@@ -86,77 +100,135 @@ struct ImportRequest {
     configs: Vec<ConfigRecord>,
 }
 
+/// Calls the handler of a read.
+pub(crate) async fn read(
+    node: &dyn AdminNode,
+    call: &ApiCall,
+    what: ConfigRead,
+) -> Result<HttpResponse, ApiError> {
+    match what {
+        ConfigRead::Entry => show(node, call).await,
+        ConfigRead::List => list(node, call).await,
+        ConfigRead::Export => export(node, call).await,
+        ConfigRead::History => history::list(node, call).await,
+        ConfigRead::Version => history::show(node, call).await,
+        ConfigRead::Listeners => listeners(node, call).await,
+    }
+}
+
 /// `GET /api/config?namespace=&group=&dataId=`.
-pub(crate) fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+async fn show(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     check_parameters(call, &KEY_PARAMETERS)?;
     let key = configs::key_in(&call.params)?;
     call.configs.check_read(&key)?;
     let entry = configs::find(node, &key)?;
-    let mut response = reply::json(&EntryJson {
-        content: Some(entry.content()),
-        ..EntryJson::without_content(&entry, true)
-    });
-    let no_store = HeaderValue::from_static("no-store");
-    response.headers_mut().insert(CACHE_CONTROL, no_store);
-    Ok(response)
+    chunked::respond(async move |out| write_entry(out, &entry).await).await
+}
+
+async fn write_entry(out: &mut ChunkedJson, entry: &ConfigEntry) -> Result<(), Interrupted> {
+    let fields = EntryJson {
+        encrypted_data_key: entry.data_key(),
+        ..EntryJson::without_content(entry, true)
+    };
+    out.write_with_content(&fields, entry.content()).await
 }
 
 /// `GET /api/configs?namespace=&group=&named=&after=&limit=`.
-pub(crate) async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+async fn list(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
     let most = limits::CONFIG_REQUEST_ENTRIES_MAX;
-    let limit = call.params.value("limit").map_or(Ok(most), str::parse);
-    let limit = limit.ok().filter(|limit| (1..=most).contains(limit));
-    let limit = limit.ok_or_else(|| ApiError::Parameter {
-        name: "limit",
-        why: format!("must be from 1 to {most}"),
-    })?;
+    let limit = limit_in(&call.params, most, most)?;
     let search = ConfigSearch::from_params(&call.params)?;
     let found = search.run(node, &call.configs, limit).await;
-    let entries = found.entries.iter();
-    let entries = entries.map(|it| EntryJson::without_content(it, call.configs.may_read(it.key())));
-    Ok(reply::json(&ListJson {
-        configs: entries.collect(),
-        next: found.next.as_deref(),
-    }))
+    let rights = call.configs.clone();
+    chunked::respond(async move |out| {
+        let entries = found.entries.iter();
+        let entries = entries.map(|it| EntryJson::without_content(it, rights.may_read(it.key())));
+        out.write_list("{\"configs\":[", entries).await?;
+        out.push("],\"next\":");
+        out.push_value(&found.next);
+        out.push("}");
+        Ok(())
+    })
+    .await
+}
+
+/// `GET /api/configs/export?namespace=&group=`: the readable entries of one namespace at one moment.
+async fn export(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &["namespace", "group"])?;
+    let search = ConfigSearch::from_params(&call.params)?;
+    let namespace = Some(search.namespace).filter(|it| !it.is_empty());
+    let [namespace, group] =
+        [namespace.unwrap_or(DEFAULT_NAMESPACE), search.group].map(str::to_owned);
+    let is_stale = configs::may_be_stale(node).await;
+    let (store, rights) = (node.meta().configs().clone(), call.configs.clone());
+    chunked::respond(async move |out| {
+        let (mut unreadable, mut elsewhere) = (0, 0);
+        out.push("{\"configs\":[");
+        let records = out.write_records(&store, |key| {
+            if !(group.is_empty() || key.group() == group) || !rights.may_list(key) {
+                return false;
+            }
+            let (is_here, may_read) = (key.namespace() == namespace, rights.may_read(key));
+            elsewhere += usize::from(!is_here);
+            unreadable += usize::from(is_here && !may_read);
+            is_here && may_read
+        });
+        records.await?;
+        out.push(&format!(
+            "],\"unreadable\":{unreadable},\"elsewhere\":{elsewhere},\"stale\":{is_stale}}}"
+        ));
+        Ok(())
+    })
+    .await
+}
+
+/// `GET /api/config/listeners?namespace=&group=&dataId=`.
+async fn listeners(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    check_parameters(call, &KEY_PARAMETERS)?;
+    let key = configs::key_in(&call.params)?;
+    if !call.configs.may_list(&key) {
+        call.configs.check_read(&key)?;
+    }
+    Ok(reply::json(&cluster_listeners(node, &key).await))
 }
 
 /// `POST /api/config/set?namespace=&group=&dataId=`.
 pub(crate) async fn set(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    check_parameters(call, &KEY_PARAMETERS)?;
+    check_key_parameters(call, &["via"])?;
     let key = configs::key_in(&call.params)?;
     let request: SetRequest = body(call)?;
-    let expected = match (request.if_md5, request.if_absent) {
-        (None, false) => ConfigCondition::Any,
-        (None, true) => ConfigCondition::Absent,
-        (Some(md5), false) => ConfigCondition::Md5(md5.to_ascii_lowercase().as_str().into()),
-        (Some(_), true) => {
-            let why = "must not have both ifMd5 and ifAbsent".to_owned();
-            return Err(ApiError::Body { why });
-        }
-    };
     let edit = ConfigEdit {
         content: request.content,
         kind: request.kind,
         app: request.app,
         description: request.description,
-        expected,
+        tags: request.tags,
+        data_key: request.encrypted_data_key,
+        expected: configs::condition(request.if_md5.as_deref(), request.if_absent)?,
     };
-    let stored = configs::put(node, &call.configs, &key, edit).await?;
+    let stored = editor(node, call)?.put(&key, edit).await?;
     let data = json!({ "md5": stored.entry.md5(), "changed": stored.is_changed });
     let detail = format!("bytes={}", stored.entry.content().len());
     Ok(with_detail(success(data), detail))
 }
 
-/// `POST /api/config/delete?namespace=&group=&dataId=`.
+/// `POST /api/config/delete?namespace=&group=&dataId=&ifMd5=`. As for `set`, the body may have the condition.
 pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    check_parameters(call, &KEY_PARAMETERS)?;
-    configs::remove(node, &call.configs, &configs::key_in(&call.params)?).await?;
+    check_key_parameters(call, &["ifMd5", "via"])?;
+    let key = configs::key_in(&call.params)?;
+    // Any other body is ignored.
+    let in_body = match str::from_utf8(&call.request.body) {
+        Ok(text) if text.contains("ifMd5") => body::<DeleteRequest>(call)?.if_md5,
+        _ => None,
+    };
+    let md5 = call.params.raw("ifMd5").or(in_body.as_deref());
+    editor(node, call)?.remove(&key, md5).await?;
     Ok(reply::success())
 }
 
 /// `POST /api/configs/import?onConflict=&dryRun=`.
 pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
-    check_parameters(call, &["onConflict", "dryRun"])?;
+    check_parameters(call, &["onConflict", "dryRun", "via"])?;
     let on_conflict = match call.params.value("onConflict") {
         None | Some("abort") => ImportAction::Abort,
         Some("skip") => ImportAction::Skip,
@@ -181,9 +253,33 @@ pub(crate) async fn import(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let report = if is_dry_run {
         import::check(node, &call.configs, &entries, on_conflict)?
     } else {
-        import::store(node, &call.configs, entries, on_conflict).await?
+        import::store(&editor(node, call)?, entries, on_conflict).await?
     };
     Ok(with_detail(success(report), detail))
+}
+
+fn editor<'a>(node: &'a dyn AdminNode, call: &'a ApiCall) -> Result<ConfigEditor<'a>, ApiError> {
+    match call.params.value("via") {
+        None => Ok(call.config_editor(node, Protocol::Admin.as_str())),
+        Some(IMPORT_COMMAND) => Ok(call.config_editor(node, IMPORT_COMMAND)),
+        Some(_) => Err(ApiError::Parameter {
+            name: "via",
+            why: format!("must be {IMPORT_COMMAND}"),
+        }),
+    }
+}
+
+fn limit_in(params: &Params, default: usize, most: usize) -> Result<usize, ApiError> {
+    let limit = params.value("limit").map_or(Ok(default), str::parse);
+    let limit = limit.ok().filter(|limit| (1..=most).contains(limit));
+    limit.ok_or_else(|| ApiError::Parameter {
+        name: "limit",
+        why: format!("must be from 1 to {most}"),
+    })
+}
+
+fn check_key_parameters(call: &ApiCall, others: &[&str]) -> Result<(), ApiError> {
+    check_parameters(call, &[&KEY_PARAMETERS[..], others].concat())
 }
 
 /// Refuses other parameters. Ignoring Nacos's `tenant` or `casMd5` would act on the wrong entry, or

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply::{self, ApiError, ChangeResult, ChangeWarnings};
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern, Permission};
+use rollcall_core::meta::config::ConfigWrite;
 use rollcall_core::meta::{Blacklist, MetaCommand, MetaState};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::HttpResponse;
@@ -197,16 +198,17 @@ pub(super) async fn apply(
     commands: Vec<MetaCommand>,
     data: Option<Value>,
 ) -> Result<HttpResponse, ApiError> {
-    apply_with_effects(node, access, commands, data, Vec::new()).await
+    apply_with_effects(node, access, commands, data, Vec::new(), Vec::new()).await
 }
 
-/// Like [`apply`]. If all commands succeed, the response also warns about their other `effects`.
+/// Like [`apply`], and then commits `writes`. If all succeed, the response also warns about their other `effects`.
 pub(super) async fn apply_with_effects(
     node: &dyn AdminNode,
     access: &AccessPolicy,
     commands: Vec<MetaCommand>,
     data: Option<Value>,
     effects: Vec<String>,
+    writes: Vec<ConfigWrite>,
 ) -> Result<HttpResponse, ApiError> {
     let before = commands.iter().any(changes_restrictions);
     let before = before.then(|| Restrictions::of(&node.meta()));
@@ -215,6 +217,10 @@ pub(super) async fn apply_with_effects(
         let Ok(Ok(affected)) = outcome else { break };
         let proposed = split_refusal(node.propose(command).await);
         outcome = proposed.map(|applied| applied.map(|it| affected + it.affected));
+    }
+    for write in writes {
+        let Ok(Ok(affected)) = outcome else { break };
+        outcome = split_refusal(node.write_config(write).await).map(|it| it.map(|_| affected));
     }
     let mut warnings = before.map_or_else(Vec::new, |before| {
         let now = Restrictions::of(&node.meta());

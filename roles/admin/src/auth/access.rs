@@ -58,6 +58,15 @@ impl AuthMethod {
 }
 
 impl AdminGrant {
+    /// How the config history names the caller. Empty without a credential.
+    pub(crate) fn credential_name(&self) -> &str {
+        match &self.method {
+            AuthMethod::Key(name) | AuthMethod::Certificate(name) => name,
+            AuthMethod::Token => "admin token",
+            AuthMethod::Anonymous | AuthMethod::Loopback | AuthMethod::Open => "",
+        }
+    }
+
     fn config_rights(&self, meta_state: &MetaState) -> ConfigRights {
         match &self.method {
             _ if self.admin_role == AdminRole::Administer => ConfigRights::all(),

@@ -173,7 +173,10 @@ impl AuditEntry {
         params: &Params,
     ) -> Self {
         // Masking would miss a configuration file or a secret that was sent as the whole body.
-        let text = if route.carries_configs() || route.carries_secrets() {
+        let text = if route.carries_configs()
+            || route.carries_secrets()
+            || request.body.len() > limits::HTTP_BODY_BYTES_MAX
+        {
             format_params(params)
         } else {
             format_request(request, params)
@@ -265,8 +268,8 @@ fn format_body(body: &[u8]) -> String {
     }
 }
 
-/// The request fields that hold a stored value or configuration entries.
-const VALUE_FIELDS: [&str; 3] = ["data", "content", "configs"];
+/// The request fields that hold a stored value or configuration entries. An MD5 gives away a short content.
+const VALUE_FIELDS: [&str; 4] = ["data", "content", "configs", "ifMd5"];
 
 /// Hides stored values at any depth: a backup nests them in a list. The parser bounds the depth.
 fn mask(value: &mut Value) {

@@ -79,7 +79,7 @@ impl ConfigRights {
 }
 
 /// The refusal to show the content of an entry.
-pub(super) const READ_DENIED: ApiError = ApiError::Forbidden {
+pub(crate) const READ_DENIED: ApiError = ApiError::Forbidden {
     why: "reading a configuration entry needs the admin token, the role administer, or a key whose --read-config matches it",
 };
 /// The refusal of a change of configuration entries.

@@ -34,6 +34,12 @@ pub struct ConfigRecord {
     /// A description for operators.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
+    /// The search labels, separated by commas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tags: Option<String>,
+    /// The key with which a client has encrypted the content, itself encrypted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encrypted_data_key: Option<String>,
     /// The creation time, in Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created_ms: Option<u64>,
@@ -41,6 +47,10 @@ pub struct ConfigRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub modified_ms: Option<u64>,
     /// The text that clients receive.
+    #[serde(
+        deserialize_with = "super::content::deserialize",
+        skip_serializing_if = "str::is_empty"
+    )]
     pub content: Arc<str>,
 }
 
@@ -54,6 +64,8 @@ impl ConfigRecord {
             kind: None,
             app: None,
             description: None,
+            tags: None,
+            encrypted_data_key: None,
             created_ms: None,
             modified_ms: None,
             content,
@@ -67,6 +79,8 @@ impl ConfigRecord {
             kind: Some(entry.kind().to_owned()),
             app: unless_empty(entry.app()),
             description: unless_empty(entry.description()),
+            tags: unless_empty(entry.tags()),
+            encrypted_data_key: unless_empty(entry.data_key()),
             created_ms: Some(entry.created_ms()),
             modified_ms: Some(entry.modified_ms()),
             ..Self::new(entry.key(), Arc::clone(entry.content()))
@@ -86,7 +100,10 @@ impl ConfigRecord {
             description: self.description.as_deref().unwrap_or_default().into(),
         };
         let entry = ConfigEntry::new(key, Arc::clone(&self.content), attributes, now_ms);
-        let entry = entry.map_err(|refusal| refusal.to_string())?;
+        let entry = entry
+            .and_then(|it| it.with_tags(self.tags.as_deref().unwrap_or_default()))
+            .and_then(|it| it.with_data_key(self.encrypted_data_key.as_deref().unwrap_or_default()))
+            .map_err(|refusal| refusal.to_string())?;
         let [created_ms, modified_ms] = [self.created_ms, self.modified_ms];
         Ok(entry.with_times(created_ms.unwrap_or(now_ms), modified_ms.unwrap_or(now_ms)))
     }
@@ -114,14 +131,11 @@ pub fn key(namespace: &str, group: &str, data_id: &str) -> Result<ConfigKey, Str
     ConfigKey::new(namespace, group, data_id).map_err(|error| error.to_string())
 }
 
-/// Refuses an entry whose owner expects it to be stored encrypted.
-pub fn check_unencrypted(data_id: &str) -> Result<(), String> {
-    match data_id.strip_prefix(ENCRYPTED_PREFIX) {
-        None | Some("") => Ok(()),
-        Some(_) => Err(format!(
-            "encrypted entries (dataId {ENCRYPTED_PREFIX}*) are not supported"
-        )),
-    }
+/// Whether clients with an encryption plugin expect the entry to be encrypted.
+pub fn is_encrypted_name(data_id: &str) -> bool {
+    data_id
+        .strip_prefix(ENCRYPTED_PREFIX)
+        .is_some_and(|it| !it.is_empty())
 }
 
 /// Describes a JSON error without the value that it quotes.
@@ -153,7 +167,7 @@ mod tests {
 
     #[test]
     fn an_entry_survives_its_record() {
-        let json = r#"{"namespace":"dev","group":"G","dataId":"a.yml","type":"","app":"shop","description":"d","createdMs":1,"modifiedMs":2,"content":"a\r\n"}"#;
+        let json = r#"{"namespace":"dev","group":"G","dataId":"a.yml","type":"","app":"shop","description":"d","tags":"a,b","encryptedDataKey":"k","createdMs":1,"modifiedMs":2,"content":"a\r\n"}"#;
         let record: ConfigRecord = serde_json::from_str(json).expect("a record");
 
         let entry = record.to_entry(9).expect("an entry");

@@ -20,6 +20,7 @@ pub(crate) struct ConfigSearch<'a> {
     pub(crate) group: &'a str,
     /// A part of the dataId, in any case.
     pub(crate) named: &'a str,
+    lowercase_named: String,
     /// The last entry of the previous page.
     pub(crate) after: Option<ConfigKey>,
 }
@@ -47,8 +48,16 @@ impl<'a> ConfigSearch<'a> {
             namespace: filter("namespace"),
             group: filter("group"),
             named: filter("named"),
+            lowercase_named: filter("named").to_lowercase(),
             after: after.transpose()?,
         })
+    }
+
+    pub(super) fn matches(&self, key: &ConfigKey) -> bool {
+        (self.namespace.is_empty() || key.namespace() == self.namespace)
+            && (self.group.is_empty() || key.group() == self.group)
+            && (self.named.is_empty()
+                || key.data_id().to_lowercase().contains(&self.lowercase_named))
     }
 
     /// The first `limit` matches that the caller may list.
@@ -64,17 +73,13 @@ impl<'a> ConfigSearch<'a> {
             None if self.namespace.is_empty() => Box::new(store.iter()),
             None => Box::new(store.iter_namespace(self.namespace)),
         };
-        let named = self.named.to_lowercase();
         let mut entries: Vec<Arc<ConfigEntry>> = Vec::new();
         for (entry, number) in candidates.zip(1_usize..) {
             if number.is_multiple_of(SLICE_ENTRIES) {
                 pause(node).await;
             }
             let key = entry.key();
-            let is_match = (self.namespace.is_empty() || key.namespace() == self.namespace)
-                && (self.group.is_empty() || key.group() == self.group)
-                && (named.is_empty() || key.data_id().to_lowercase().contains(&named));
-            if !is_match || !rights.may_list(key) {
+            if !self.matches(key) || !rights.may_list(key) {
                 continue;
             }
             if entries.len() == limit {

@@ -1,7 +1,10 @@
 //! The pages that list, show and delete configuration entries.
 
+mod comparison;
 mod editor;
+mod listeners;
 mod textarea;
+mod versions;
 
 use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
@@ -11,29 +14,40 @@ use rollcall_core::meta::config::{ConfigEntry, ConfigKey};
 use rollcall_io::http::HttpResponse;
 
 use super::{PageContext, figures, link, parts, redirect};
+use crate::api::ApiCall;
 use crate::configs;
 use crate::configs::search::ConfigSearch;
 use crate::endpoint::{ConfigPage, console_path};
+use crate::node::AdminNode;
 
-pub(crate) use editor::save;
+pub(crate) use editor::{review, save};
+pub(crate) use versions::roll_back;
 
 /// The title of all these pages.
 pub(super) const TITLE: &str = "Configuration";
+/// How the history and the audit log name changes that are made here.
+const PROTOCOL: &str = "console";
 
 /// Renders one of the pages.
 pub(super) async fn page(context: &PageContext<'_>, page: ConfigPage) -> Result<Markup, ApiError> {
     match page {
         ConfigPage::List => list(context).await,
-        ConfigPage::Show => show(context),
+        ConfigPage::Show => show(context).await,
+        ConfigPage::History => versions::list_page(context).await,
+        ConfigPage::Version => versions::version_page(context).await,
+        ConfigPage::Rollback => versions::confirm_rollback(context).await,
+        ConfigPage::Listeners => listeners::page(context).await,
         ConfigPage::Edit => editor::page(context),
         ConfigPage::Delete => confirm_deletion(context),
     }
 }
 
-/// `POST /console/config/delete?namespace=&group=&dataId=`.
-pub(crate) async fn delete(context: &PageContext<'_>) -> Result<HttpResponse, ApiError> {
-    let key = configs::key_in(context.params)?;
-    configs::remove(context.node, context.configs, &key).await?;
+/// `POST /console/config/delete?namespace=&group=&dataId=&ifMd5=`.
+pub(crate) async fn delete(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpResponse, ApiError> {
+    let key = configs::key_in(&call.params)?;
+    call.config_editor(node, PROTOCOL)
+        .remove(&key, call.params.raw("ifMd5"))
+        .await?;
     Ok(redirect(&link(console_path::CONFIGS, &[("done", "true")])))
 }
 
@@ -61,6 +75,10 @@ async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     Ok(html! {
         h1 { (TITLE) }
         @if context.value("done").is_some() { (parts::done_notice(0)) }
+        @if context.configs.has_any(Permission::ReadConfig) { p.controls {
+            a href=(console_path::CONFIG_HISTORY) { "Recent changes" }
+            a href=(link(console_path::CONFIG_HISTORY, &[("named", search.named), ("deleted", "true")])) { "Deleted entries" }
+        } }
         form.search role="search" {
             label { span { "Namespace" } select name="namespace" {
                 option value="" { "All (" (figures::count(store.len() as u64)) ")" }
@@ -102,9 +120,17 @@ fn row(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
 }
 
 /// `/console/config?namespace=&group=&dataId=`.
-fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
+async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let key = configs::key_in(context.params)?;
-    let entry = configs::find(context.node, &key)?;
+    let versions = versions::latest(context, &key).await;
+    let entry = match (configs::find(context.node, &key), &versions) {
+        (Err(_), Some(versions)) => {
+            return Ok(
+                html! { (heading(key.data_id())) p.notice { "This entry does not exist." } (versions) },
+            );
+        }
+        (entry, _) => entry?,
+    };
     let (may_read, may_write) = (
         context.configs.may_read(&key),
         context.configs.may_write(&key),
@@ -114,6 +140,7 @@ fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         ("Group", key.group()),
         ("Type", entry.kind()),
         ("Application", entry.app()),
+        ("Tags", entry.tags()),
         ("Size", &figures::bytes(entry.content().len() as u64)),
         (
             "Last change",
@@ -124,28 +151,53 @@ fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     Ok(html! {
         (heading(key.data_id()))
         @if context.value("done").is_some() { (parts::done_notice(0)) }
-        dl.pairs { @for (name, value) in facts { @if !value.is_empty() { div { dt { (name) } dd { (value) } } } } }
+        (fact_list(&facts))
         @if !entry.description().is_empty() { p.description { (entry.description()) } }
-        @if may_write { p.buttons {
-            @if may_read { a.button href=(entry_link(console_path::CONFIG_EDIT, &key)) { "Edit…" } }
-            a.button.quiet href=(entry_link(console_path::CONFIG_DELETE, &key)) { "Delete…" }
-        } }
+        p.buttons {
+            @if may_write && may_read { a.button href=(entry_link(console_path::CONFIG_EDIT, &key)) { "Edit…" } }
+            @if may_read { a.button.quiet href=(entry_link(console_path::CONFIG_HISTORY, &key)) { "Versions" } }
+            a.button.quiet href=(entry_link(console_path::CONFIG_LISTENERS, &key)) { "Listeners" }
+            @if may_write { a.button.quiet href=(entry_link(console_path::CONFIG_DELETE, &key)) { "Delete…" } }
+        }
         @if may_read {
-            pre.content { (textarea::with_guard(entry.content())) }
+            (content(&entry, false))
             @if !may_write { (permission_notice(context, Permission::WriteConfig)) }
         } @else { (permission_notice(context, Permission::ReadConfig)) }
+        (versions.unwrap_or_default())
     })
+}
+
+/// The content, as far as a page has room. If it `is_theirs`, it takes little height.
+fn content(entry: &ConfigEntry, is_theirs: bool) -> Markup {
+    let (text, limit) = (entry.content(), limits::CONSOLE_CONFIG_BYTES_MAX);
+    html! {
+        @if text.len() > limit { p.notice {
+            "Only the first " (figures::bytes(limit as u64)) " are shown. Use " code { "rollcall config get" } "."
+        } }
+        pre.content.theirs[is_theirs] { (textarea::with_guard(&text[..text.floor_char_boundary(limit)])) }
+    }
+}
+
+fn fact_list(facts: &[(&str, &str)]) -> Markup {
+    html! { dl.pairs { @for (name, value) in facts { @if !value.is_empty() { div { dt { (name) } dd { (value) } } } } } }
 }
 
 fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let key = configs::key_in(context.params)?;
-    configs::find(context.node, &key)?;
+    let entry = configs::find(context.node, &key)?;
+    let mut target = entry_link(console_path::CONFIG_DELETE, &key);
+    if context.configs.may_read(&key) {
+        target += &format!("&ifMd5={}", entry.md5());
+    }
+    let has_history = context.node.meta().is_upgraded();
     Ok(html! { section.ask {
         h1 { "Delete entry?" }
         p.subject { b { (key.data_id()) } span.soft { " in group " (key.group()) " of namespace " (key.namespace()) } }
-        p { "Listeners are notified at once. No earlier version is kept, so this cannot be undone." }
+        p { "Listeners are notified at once. " @if has_history {
+            "You can restore the entry as long as the history keeps it."
+        } @else { "The history has not begun, so you may be unable to undo this." } }
         @if context.configs.may_write(&key) {
-            form method="post" action=(entry_link(console_path::CONFIG_DELETE, &key)) {
+            form method="post" action=(target) {
                 button.grave { "Delete entry" }
                 a.button.quiet href=(entry_link(console_path::CONFIG, &key)) { "Cancel" }
             }
@@ -156,6 +208,18 @@ fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
 fn heading(title: &str) -> Markup {
     html! {
         p.path { a href=(console_path::CONFIGS) { (TITLE) } }
+        h1.name { (title) }
+    }
+}
+
+/// The heading of a page that belongs to an entry.
+fn entry_heading(key: &ConfigKey, title: &str) -> Markup {
+    html! {
+        p.path {
+            a href=(console_path::CONFIGS) { (TITLE) }
+            span.soft { " / " (key.namespace()) " / " (key.group()) " / " }
+            a href=(entry_link(console_path::CONFIG, key)) { (key.data_id()) }
+        }
         h1.name { (title) }
     }
 }

@@ -8,21 +8,17 @@ use rollcall_core::meta::Switch;
 use super::{Route, change, get, vital};
 use crate::Role;
 use crate::endpoint::KeyAction::{AcceptNacosTokens, RefuseNacosTokens};
-use crate::endpoint::{AdminChange, ConfigAction, Endpoint, KeyAction, OverrideAction};
+use crate::endpoint::{AdminChange, Endpoint, KeyAction, OverrideAction};
 
 const fn post(path: &'static str, what: AdminChange) -> Route {
     change(Method::POST, path, what)
-}
-
-const fn config(path: &'static str, action: ConfigAction) -> Route {
-    post(path, AdminChange::Config(action))
 }
 
 const fn key(path: &'static str, action: KeyAction) -> Route {
     post(path, AdminChange::Key(action))
 }
 
-const fn common(role: Role) -> [Route; 42] {
+const fn common(role: Role) -> [Route; 37] {
     [
         vital("/health/check", Produces::Json, Endpoint::Health(role)),
         vital("/livez", Produces::Anything, Endpoint::Alive),
@@ -75,11 +71,6 @@ const fn common(role: Role) -> [Route; 42] {
             "/api/instances/lift",
             AdminChange::Override(OverrideAction::Lift),
         ),
-        get("/api/configs", Produces::Json, Endpoint::Configs),
-        get("/api/config", Produces::Json, Endpoint::Config),
-        config("/api/config/set", ConfigAction::Set),
-        config("/api/config/delete", ConfigAction::Delete),
-        config("/api/configs/import", ConfigAction::Import),
         get("/api/centers", Produces::Json, Endpoint::Centers),
         post("/api/centers/add", AdminChange::AddCenter),
         post("/api/centers/remove", AdminChange::RemoveCenter),

@@ -78,6 +78,33 @@ pub(super) static PAGES: &[Route] = &[
         console_path::CONFIG_DELETE,
         AdminChange::Config(ConfigAction::DeleteFromForm),
     ),
+    page(
+        console_path::CONFIG_HISTORY,
+        ConsolePage::Config(ConfigPage::History),
+    ),
+    page(
+        console_path::CONFIG_VERSION,
+        ConsolePage::Config(ConfigPage::Version),
+    ),
+    page(
+        console_path::CONFIG_LISTENERS,
+        ConsolePage::Config(ConfigPage::Listeners),
+    ),
+    page(
+        console_path::CONFIG_ROLLBACK,
+        ConsolePage::Config(ConfigPage::Rollback),
+    ),
+    submit(
+        console_path::CONFIG_ROLLBACK,
+        AdminChange::Config(ConfigAction::RollbackFromForm),
+    ),
+    Route {
+        method: Method::POST,
+        path: console_path::CONFIG_REVIEW,
+        produces: Produces::Anything,
+        urgency: Urgency::Ordinary,
+        endpoint: Endpoint::ConfigReview,
+    },
     page("/console/history", ConsolePage::History),
     page("/console/connections", ConsolePage::Connections),
     page("/console/operators", ConsolePage::Operators),

@@ -21,8 +21,13 @@ pub use response::AdminResponse;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The response timeout for requests that change something.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// The queries that scan the whole cluster, and may take as long as a change.
-const SCAN_PATHS: [&str; 3] = ["/api/services?", "/api/registrations", "/api/clients"];
+/// The queries that scan the whole cluster or the config history, and may take as long as a change.
+const SCAN_PATHS: [&str; 4] = [
+    "/api/services?",
+    "/api/registrations",
+    "/api/clients",
+    "/api/config/",
+];
 /// The address prefix that selects TLS.
 pub const HTTPS: &str = "https://";
 /// The path that every admin port serves without credentials.

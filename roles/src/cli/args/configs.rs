@@ -30,6 +30,14 @@ pub enum ConfigsCommand {
     List(ListArgs),
     /// Import a zip file that Nacos exported
     Import(ImportArgs),
+    /// Write the entries of a namespace to a zip file that Nacos can import
+    Export(ConfigExportArgs),
+    /// List the versions of an entry, or the recent changes of all entries
+    History(VersionsArgs),
+    /// Show the last change of an entry, or compare its versions
+    Diff(DiffArgs),
+    /// Undo the last change of an entry, or restore one of its versions
+    Rollback(RollbackArgs),
 }
 
 /// An entry, and the node through which to reach it.
@@ -70,6 +78,12 @@ pub struct SetArgs {
     /// Description of the entry
     #[arg(long, value_name = "TEXT")]
     pub description: Option<String>,
+    /// Search labels, separated by commas
+    #[arg(long, value_name = "LIST")]
+    pub tags: Option<String>,
+    /// Encrypted data key that belongs to the content of a cipher-* entry
+    #[arg(long, value_name = "KEY")]
+    pub encrypted_data_key: Option<String>,
     /// Fail unless the current content has this MD5
     #[arg(long, value_name = "MD5", value_parser = md5, conflicts_with = "if_absent")]
     pub if_md5: Option<String>,
@@ -124,6 +138,89 @@ pub struct ImportArgs {
     /// The node to contact
     #[command(flatten)]
     pub admin: AdminArgs,
+}
+
+/// The arguments of `rollcall config export`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct ConfigExportArgs {
+    /// Zip file to create or replace
+    #[arg(value_name = "FILE")]
+    pub file: PathBuf,
+    /// Namespace id [default: public]
+    #[arg(long, value_name = "ID")]
+    pub namespace: Option<String>,
+    /// Export only this group [default: all]
+    #[arg(long)]
+    pub group: Option<String>,
+    /// The node to contact
+    #[command(flatten)]
+    pub admin: AdminArgs,
+}
+
+/// The arguments of `rollcall config history`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct VersionsArgs {
+    /// Name of the entry (dataId) [default: all that you may read]
+    #[arg(value_name = "DATA_ID")]
+    pub data_id: Option<String>,
+    /// Namespace id [default: public, or all without DATA_ID]
+    #[arg(long, value_name = "ID")]
+    pub namespace: Option<String>,
+    /// Group [default: DEFAULT_GROUP, or all without DATA_ID]
+    #[arg(long)]
+    pub group: Option<String>,
+    /// List only deletions
+    #[arg(long)]
+    pub deleted: bool,
+    /// Maximum number of versions
+    #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
+    pub limit: u32,
+    /// Print the versions as JSON
+    #[arg(long)]
+    pub json: bool,
+    /// The node to contact
+    #[command(flatten)]
+    pub admin: AdminArgs,
+}
+
+/// The arguments of `rollcall config diff`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct DiffArgs {
+    /// The entry
+    #[command(flatten)]
+    pub entry: EntryArgs,
+    /// Version to compare, from `rollcall config history`
+    #[arg(value_name = "FROM")]
+    pub from: Option<u64>,
+    /// Version to compare it with [default: the current entry]
+    #[arg(value_name = "TO")]
+    pub to: Option<u64>,
+    /// Show what version FROM itself changed
+    #[arg(long, requires = "from", conflicts_with_all = ["to", "file"])]
+    pub change: bool,
+    /// Compare the current entry, or version FROM, with FILE; `-` is standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "to")]
+    pub file: Option<PathBuf>,
+}
+
+/// The arguments of `rollcall config rollback`.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct RollbackArgs {
+    /// The entry
+    #[command(flatten)]
+    pub entry: EntryArgs,
+    /// Version to restore, from `rollcall config history` [default: undo the last change]
+    #[arg(value_name = "VERSION")]
+    pub to: Option<u64>,
+    /// Restore the state before VERSION
+    #[arg(long, requires = "to")]
+    pub before: bool,
+    /// Fail unless the current content has this MD5
+    #[arg(long, value_name = "MD5", value_parser = md5, conflicts_with = "dry_run")]
+    pub if_md5: Option<String>,
+    /// Print the differences, but change nothing
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// The values of `--on-conflict`.

@@ -148,8 +148,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall config set",
-        details: "The content is stored byte for byte. It must be UTF-8, not empty, and at most 1 MiB. An existing entry keeps\n\
-                  its type, application and description unless you give them. Pass secrets in a file or on standard input,\n\
+        details: "The content is stored byte for byte. It must be UTF-8, not empty, and at most 8 MiB. An existing entry keeps\n\
+                  its type, application, description and tags unless you give them. Pass secrets in a file or on standard input,\n\
                   because other users of the host can see arguments.\n\n\
                   For compare-and-set, pass the MD5 of the content that you read. The command exits with 1 if it has changed.",
         examples: &[
@@ -160,7 +160,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall config delete",
-        details: "No earlier version is kept. Exits with 1 if the entry does not exist.",
+        details: "`rollcall config rollback` restores it. Exits with 1 if the entry does not exist.",
         examples: &["rollcall config delete orders.yaml --namespace prod"],
     },
     HelpTopic {
@@ -173,12 +173,46 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall config import",
-        details: "The whole file is checked before anything is stored. Entries that are encrypted, too large, empty or not\n\
+        details: "The whole file is checked before anything is stored. Entries that are too large, empty or not\n\
                   UTF-8 are named, and stop the import unless you pass `--skip-invalid`. An entry that already exists with the\n\
                   same content and attributes is no conflict, so it is safe to repeat an interrupted import.",
         examples: &[
             "rollcall config import nacos_config_export.zip --namespace prod --dry-run",
             "rollcall config import nacos_config_export.zip --namespace prod --on-conflict overwrite",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall config export",
+        details: "The file has the entries of one namespace that you may read, at one moment. Only its owner can read it.\n\
+                  Exits with 1 if there is no such entry.",
+        examples: &["rollcall config export prod.zip --namespace prod"],
+    },
+    HelpTopic {
+        path: "rollcall config history",
+        details: "Each version is one change, with its time, access key and address. The newest comes first. Version numbers\n\
+                  count the changes of all entries, and are the same on every node.",
+        examples: &[
+            "rollcall config history orders.yaml",
+            "rollcall config history --namespace prod --deleted",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall config diff",
+        details: "Prints changed attributes and a unified diff, or nothing if both sides are the same. Without a version or\n\
+                  a file, it shows the last change. Exits with 0 whether or not there are differences.",
+        examples: &[
+            "rollcall config diff orders.yaml",
+            "rollcall config diff orders.yaml 17 21",
+            "rollcall config diff orders.yaml --file orders.yaml",
+        ],
+    },
+    HelpTopic {
+        path: "rollcall config rollback",
+        details: "Writes the earlier content and attributes as a new version. It never deletes: for a deletion, it restores\n\
+                  what was deleted. A rollback is a change too, so a second one without a version undoes the first.",
+        examples: &[
+            "rollcall config rollback orders.yaml",
+            "rollcall config rollback orders.yaml 17 --dry-run",
         ],
     },
     HelpTopic {

@@ -81,16 +81,11 @@ fn obstacles(records: &[ConfigRecord], plan: &ImportReport) -> Vec<String> {
     let conflicts =
         conflicts.map(|(it, _)| format!("{}/{}: exists and differs", it.group, it.data_id));
     let mut lines: Vec<_> = conflicts.collect();
-    let added_entries = count(plan, ImportAction::Create);
-    let added_bytes = usize::try_from(plan.added_bytes).unwrap_or_default();
     if !lines.is_empty() {
         let advice = "nothing was imported; use --on-conflict skip or --on-conflict overwrite";
         lines.push(advice.to_owned());
-    } else if added_entries > plan.free_entries || added_bytes > plan.free_bytes {
-        lines.push(format!(
-            "nothing was imported: the import adds {added_entries} entries and {added_bytes} bytes, but the store has room for {} entries and {} bytes",
-            plan.free_entries, plan.free_bytes
-        ));
+    } else if let Some(why) = plan.lack_of_room() {
+        lines.push(format!("nothing was imported: {why}"));
     }
     lines
 }
@@ -125,16 +120,18 @@ mod tests {
 
     #[test]
     fn an_import_must_fit_in_the_store_as_a_whole() {
-        let fits = |free_entries, free_bytes| {
+        let fits = |free_entries, free_bytes, free_memory_bytes| {
             let plan = ImportReport {
                 actions: vec![ImportAction::Create, ImportAction::Overwrite],
                 added_bytes: 10,
                 free_entries,
                 free_bytes,
+                added_memory_bytes: 20,
+                free_memory_bytes,
             };
             obstacles(&[], &plan).is_empty()
         };
 
-        assert!(fits(1, 10) && !fits(0, 10) && !fits(1, 9));
+        assert!(fits(1, 10, 20) && !fits(0, 10, 20) && !fits(1, 9, 20) && !fits(1, 10, 19));
     }
 }

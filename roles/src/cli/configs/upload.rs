@@ -1,5 +1,6 @@
 //! Sends any number of configuration entries to a node, in requests of a bounded size.
 
+use rollcall_admin::configs::content::request_json;
 use rollcall_admin::configs::import::ImportReport;
 use rollcall_admin::configs::record::ConfigRecord;
 use rollcall_core::limits;
@@ -69,7 +70,13 @@ fn send(
         }
         if total.actions.is_empty() {
             (total.free_entries, total.free_bytes) = (report.free_entries, report.free_bytes);
+            total.free_memory_bytes = report.free_memory_bytes;
         }
+        // A batch that creates entries has less room.
+        total.free_memory_bytes = total.free_memory_bytes.min(report.free_memory_bytes);
+        total.added_memory_bytes = total
+            .added_memory_bytes
+            .saturating_add(report.added_memory_bytes);
         total.actions.extend(report.actions);
         total.added_bytes = total.added_bytes.saturating_add(report.added_bytes);
     }
@@ -78,8 +85,7 @@ fn send(
 
 /// The records as JSON, divided into requests.
 fn batches(records: &[ConfigRecord]) -> impl Iterator<Item = Vec<String>> {
-    let encode = |record| serde_json::to_string(record).expect("strings and numbers serialize");
-    let mut encoded = records.iter().map(encode).peekable();
+    let mut encoded = records.iter().map(request_json).peekable();
     std::iter::from_fn(move || {
         let first = encoded.next()?;
         let (mut bytes, mut batch) = (first.len(), vec![first]);

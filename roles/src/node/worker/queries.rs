@@ -30,6 +30,9 @@ impl Worker {
             self.flush_history();
         }
         let (frontends, handler) = (&mut self.frontends, &mut self.handler);
+        if let Query::Listeners(key) = query {
+            return QueryResult::Listeners(frontends.apis.gateway.config_listeners(key));
+        }
         if let Query::Busiest { name_filter } = query {
             let now = handler.engine.now().monotonic;
             return QueryResult::Busiest(handler.engine.data().busiest(now, name_filter));

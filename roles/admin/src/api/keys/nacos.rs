@@ -111,7 +111,15 @@ pub(super) async fn accept_tokens(
         utc(until_ms)
     );
     let data = json!({"untilMs": until_ms});
-    openness::apply_with_effects(node, access, vec![put], Some(data), vec![effect]).await
+    openness::apply_with_effects(
+        node,
+        access,
+        vec![put],
+        Some(data),
+        vec![effect],
+        Vec::new(),
+    )
+    .await
 }
 
 /// `POST /api/access/nacos-tokens/refuse`: removes the signing key.

@@ -5,6 +5,8 @@
 
 use std::collections::HashMap;
 
+use rollcall_core::limits;
+
 /// The markup content that makes a `textarea` or a `pre` hold exactly `text`, once it is escaped.
 pub(super) fn with_guard(text: &str) -> String {
     format!("\n{text}")
@@ -12,13 +14,30 @@ pub(super) fn with_guard(text: &str) -> String {
 
 /// Whether a `textarea` can hold this text.
 pub(super) fn can_hold(text: &str) -> bool {
-    !text.contains('\0')
+    !text.contains('\0') && (!has_many_lines(text) || uniform_ending(text).is_some())
+}
+
+fn has_many_lines(text: &str) -> bool {
+    text.matches(['\r', '\n']).count() > limits::CONSOLE_COMPARED_LINES_MAX
+}
+
+/// LF or CRLF, if all lines end with it.
+fn uniform_ending(text: &str) -> Option<&'static str> {
+    match ["\r", "\n", "\r\n"].map(|it| text.matches(it).count()) {
+        [0, ..] => Some("\n"),
+        [returns, feeds, pairs] => (returns == pairs && feeds == pairs).then_some("\r\n"),
+    }
 }
 
 /// The `submitted` text with the line endings of the `original` that the user edited.
 ///
 /// A line that is still there keeps its ending, and a new line gets the most frequent one.
 pub(super) fn restore_line_endings(submitted: &str, original: &str) -> String {
+    if has_many_lines(submitted) || has_many_lines(original) {
+        return submitted
+            .replace("\r\n", "\n")
+            .replace('\n', uniform_ending(original).unwrap_or("\n"));
+    }
     let (new, old) = (lines(submitted), lines(original));
     let is_same = |(new, old): &(&Line<'_>, &Line<'_>)| new.text == old.text;
     let head = new.iter().zip(&old).take_while(is_same).count();
@@ -76,7 +95,17 @@ mod tests {
 
     #[test]
     fn unedited_text_comes_back_byte_for_byte() {
-        for text in ["", "a", "\na\n", "a\r\nb\r\n", "a\rb", "\r\n\n\ra\nb\r\n服"] {
+        let [feeds, pairs] = ["\n", "\r\n"].map(|it| it.repeat(limits::CONSOLE_COMPARED_LINES_MAX));
+        for text in [
+            "",
+            &feeds,
+            &pairs,
+            "a",
+            "\na\n",
+            "a\r\nb\r\n",
+            "a\rb",
+            "\r\n\n\ra\nb\r\n服",
+        ] {
             assert_eq!(restore_line_endings(&as_submitted(text), text), text);
         }
     }

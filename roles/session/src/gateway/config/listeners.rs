@@ -12,9 +12,11 @@ use futures_channel::oneshot;
 use rollcall_core::gateway::config::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
 use rollcall_core::gateway::{Caller, Refusal};
 use rollcall_core::machine::Instant;
+use rollcall_core::meta::config::ConfigKey;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::protocol::nacos::GrpcMessage;
 use rollcall_core::protocol::nacos::config::{ConfigName, ListenedConfig, response};
+use rollcall_core::query::listeners::ListenerList;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::rt;
@@ -276,6 +278,21 @@ impl Gateway {
     /// Applies a change of the access keys to the listeners.
     pub(in crate::gateway) fn revoke_config_listeners(&self) {
         self.update_listeners(|table| table.on_keys_changed(&self.guard.borrow()));
+    }
+
+    /// This core's listeners of an entry.
+    pub fn config_listeners(&self, key: &ConfigKey) -> ListenerList {
+        self.configs.listeners.table.borrow().list(key, |id, row| {
+            if let Some(connection) = self.grpc_client(id) {
+                row.client = connection
+                    .client_info
+                    .borrow()
+                    .client_version
+                    .clone()
+                    .unwrap_or_default();
+                row.app = self.table().app(id).into();
+            }
+        })
     }
 
     /// Reports this core's config listeners and long polls in `stats`.

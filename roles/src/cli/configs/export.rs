@@ -1,0 +1,105 @@
+//! `rollcall config export`: writes one namespace as a zip file in the format of Nacos.
+
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+
+use rollcall_admin::configs::record::{self, ConfigRecord};
+use rollcall_base::config_archive::{self, ExportFormat};
+use rollcall_core::meta::config::ConfigEntry;
+use serde::Deserialize;
+use tempfile::NamedTempFile;
+
+use super::{STANDARD_INPUT, warn_if_stale};
+use crate::cli::admin_commands::escaped;
+use crate::cli::args::ConfigExportArgs;
+use crate::cli::client::CommandClient;
+use crate::cli::error::Error;
+use crate::cli::output::{Output, warn};
+use crate::cli::status::StatusError;
+
+#[derive(Deserialize)]
+struct ParsedExport {
+    configs: Vec<ConfigRecord>,
+    unreadable: usize,
+    elsewhere: usize,
+    stale: bool,
+}
+
+pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Output, Error> {
+    let [namespace, group] =
+        [&args.namespace, &args.group].map(|it| it.as_deref().unwrap_or_default());
+    let any_key = record::key(namespace, group, "any").map_err(Error::input)?;
+    let namespace = any_key.namespace();
+    let unwritable = |error| Error::File(args.file.clone(), error);
+    let file = create_beside(&args.file).map_err(unwritable)?;
+    let path = format!(
+        "/api/configs/export?namespace={}&group={}",
+        escaped(namespace),
+        escaped(group)
+    );
+    let export: ParsedExport = client.request_json("GET", &path, "")?;
+    let entries: Result<Vec<_>, _> = export.configs.iter().map(|it| it.to_entry(0)).collect();
+    let entries = entries.map_err(|why| client.unexpected(&why))?;
+    warn_if_stale(export.stale);
+    let elsewhere = if args.namespace.is_none() {
+        export.elsewhere
+    } else {
+        0
+    };
+    let encrypted = entries
+        .iter()
+        .filter(|it| !it.data_key().is_empty())
+        .count();
+    for (count, what) in [
+        (
+            export.unreadable,
+            "entries that are left out because you may not read them",
+        ),
+        (
+            elsewhere,
+            "entries in other namespaces, which need their own export with --namespace",
+        ),
+        (
+            encrypted,
+            "encrypted entries, whose data keys Nacos does not import",
+        ),
+    ] {
+        if count > 0 {
+            warn(&format!("{what}: {count}"));
+        }
+    }
+    if entries.is_empty() {
+        let why =
+            format!("namespace {namespace} has no entry to export; see `rollcall config list`");
+        return Err(StatusError::Refused(why).into());
+    }
+    write(file, &entries, &args.file).map_err(unwritable)?;
+    let noun = if entries.len() == 1 {
+        "entry"
+    } else {
+        "entries"
+    };
+    Ok(Output::line(format!(
+        "Exported {} {noun} of namespace {namespace} to {}",
+        entries.len(),
+        args.file.display()
+    )))
+}
+
+/// A file with mode 0600 that will replace `path`, so that a failure leaves an earlier export whole.
+fn create_beside(path: &Path) -> io::Result<NamedTempFile> {
+    if path == Path::new(STANDARD_INPUT) || path.symlink_metadata().is_ok_and(|it| !it.is_file()) {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let path = std::path::absolute(path)?;
+    NamedTempFile::new_in(path.parent().unwrap_or(&path))
+}
+
+fn write(file: NamedTempFile, entries: &[ConfigEntry], path: &Path) -> io::Result<()> {
+    let mut sink = BufWriter::new(file.as_file());
+    config_archive::write(&mut sink, entries, ExportFormat::V2)?;
+    sink.flush()?;
+    drop(sink);
+    file.as_file().sync_all()?;
+    Ok(file.persist(path).map(drop)?)
+}
