@@ -139,10 +139,10 @@ impl ConfigListeners {
         let Some(topic) = self.topics.get(key) else {
             return ListenerList::default();
         };
-        let rows = topic.listeners.iter().filter_map(|&(id, omits_namespace)| {
+        let rows = topic.listeners.iter().filter_map(|&(id, spelling)| {
             let key = ListenKey {
                 key: key.clone(),
-                omits_namespace,
+                spelling,
             };
             let listener = self.listeners.get(&id)?;
             let (listen, peer) = (listener.listens.get(&key)?, listener.peer?);
