@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use crate::gateway::{Attempt, GuessTarget, Principal};
 use crate::limits;
 
 /// Stands for a hash that the reader may not see.
@@ -58,10 +57,10 @@ impl fmt::Debug for PasswordHash {
 /// A password that a client presents, with the hashes that it may match.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PasswordClaim {
-    /// The key.
-    pub principal: Principal,
-    /// The input of the throttle if the password is wrong.
-    pub failure: Attempt,
+    /// The key's name.
+    pub name: Arc<str>,
+    /// The key's creation time.
+    pub generation: u64,
     password: Zeroizing<Vec<u8>>,
     /// Each with the time of its secret, the newest first.
     hashes: Vec<(u64, PasswordHash)>,
@@ -69,7 +68,8 @@ pub struct PasswordClaim {
 
 impl PasswordClaim {
     pub(super) fn new(
-        principal: Principal,
+        name: &str,
+        generation: u64,
         password: &str,
         mut hashes: Vec<(u64, PasswordHash)>,
     ) -> Self {
@@ -77,18 +77,12 @@ impl PasswordClaim {
         let is_possible = !password.is_empty() && !password.contains('\0');
         hashes.retain(|(_, hash)| is_possible && hash.is_valid());
         let significant = password.bytes().take(limits::PASSWORD_BYTES_MAX);
-        let target = GuessTarget::Password(principal.owner());
         Self {
-            failure: Attempt::new(target, &[&principal.name, password], false),
-            principal,
+            name: name.into(),
+            generation,
             password: Zeroizing::new(significant.collect()),
             hashes,
         }
-    }
-
-    /// The input of the throttle if the password is right.
-    pub fn success(&self) -> Attempt {
-        Attempt::new(GuessTarget::Password(self.principal.owner()), &[], true)
     }
 
     /// The part of the password that bcrypt reads.
@@ -105,9 +99,7 @@ impl PasswordClaim {
 
 impl fmt::Debug for PasswordClaim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("PasswordClaim")
-            .field(&self.principal)
-            .finish()
+        f.debug_tuple("PasswordClaim").field(&self.name).finish()
     }
 }
 

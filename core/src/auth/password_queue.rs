@@ -50,8 +50,8 @@ impl<Signal: Clone + Default> PasswordQueue<Signal> {
             .iter()
             .filter(|job| AddressKey::grouped(job.address) == network);
         let rank = neighbors.clone().count();
-        let guesses = neighbors
-            .filter(|job| job.address == address && job.claim.principal == claim.principal);
+        let guesses =
+            neighbors.filter(|job| job.address == address && job.claim.name == claim.name);
         if guesses.count() > limits::AUTH_FREE_ATTEMPTS as usize
             || rank >= limits::PASSWORD_JOBS_MAX / 2
             || self.jobs.len() >= limits::PASSWORD_JOBS_MAX

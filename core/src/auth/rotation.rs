@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{AccessKey, PasswordClaim, PasswordHash, derive_secret, keyed_mac};
 use crate::cluster::link::Secret;
-use crate::gateway::Principal;
 use crate::limits;
 
 /// One secret of a key.
@@ -44,14 +43,6 @@ impl AccessKey {
     /// The key's creation time, which tells it from another key of its name. A rotation keeps it.
     pub fn generation(&self) -> u64 {
         self.created_ms.unwrap_or(self.born_ms)
-    }
-
-    /// The holder of this key.
-    pub fn principal(&self, name: &str) -> Principal {
-        Principal {
-            name: name.into(),
-            generation: Some(self.generation()),
-        }
     }
 
     /// Whether it has no password and was never rotated, so that every release understands it.
@@ -108,7 +99,7 @@ impl AccessKey {
             .filter_map(|it| Some((it.born_ms, it.password_hash?)));
         let hashes: Vec<_> = hashes.collect();
         (!hashes.is_empty() && self.match_secret(root, name, given, now_ms).is_none())
-            .then(|| PasswordClaim::new(self.principal(name), given, hashes))
+            .then(|| PasswordClaim::new(name, self.generation(), given, hashes))
     }
 
     /// Replaces the secret. No previous one is valid from `until_ms` on.

@@ -187,7 +187,9 @@ impl Guard {
                 (is_right, [name, &*signed.signature])
             }
         };
-        let key = keys.find(name).map(|key| key.principal(name));
+        let key = keys
+            .find(name)
+            .map(|key| Principal::key(name, key.generation()));
         let target = key.as_ref().map(|key| GuessTarget::Key(key.owner()));
         Some(Verification {
             attempt: Attempt::new(target.unwrap_or(GuessTarget::UnknownKey), &parts, is_right),

@@ -21,6 +21,14 @@ pub struct Principal {
 }
 
 impl Principal {
+    /// The holder of the key with this name and creation time.
+    pub fn key(name: &str, generation: u64) -> Self {
+        Self {
+            name: name.into(),
+            generation: Some(generation),
+        }
+    }
+
     /// The holder of the certificate with this name.
     pub fn certificate(name: &str) -> Self {
         Self {

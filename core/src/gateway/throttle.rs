@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
+use crate::auth::PasswordClaim;
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::RegistrationOwner;
@@ -51,6 +52,17 @@ impl Attempt {
             std::array::from_fn(|at| digest[at])
         });
         Self { target, wrong }
+    }
+
+    /// Describes the check of a chosen password.
+    pub fn of_password(claim: &PasswordClaim, is_right: bool) -> Self {
+        let owner = RegistrationOwner::new(&claim.name, Some(claim.generation));
+        let password = claim.password().escape_ascii().to_string();
+        Self::new(
+            GuessTarget::Password(owner),
+            &[&claim.name, &password],
+            is_right,
+        )
     }
 
     /// The network whose limit it counts toward.

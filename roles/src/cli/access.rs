@@ -5,45 +5,19 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use rollcall_base::config::units;
-use rollcall_base::http::time::{parse_time, utc};
+use rollcall_base::http::time::utc;
 use rollcall_core::encoding::saved_text;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::cli::admin_commands::{add_key_path, escaped};
-use crate::cli::args::KeyPermissions;
+use crate::cli::admin_commands::{add_key_path, escaped, key_lines};
+use crate::cli::args::{KeyPermissions, PeriodEnd};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::output::Output;
 
 /// More than any password or signing key, so the node refuses what is cut off here.
 const SECRET_FILE_BYTES_MAX: u64 = 64 << 10;
-
-/// The end of a period. The node's clock measures a duration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeriodEnd {
-    /// This many milliseconds from now.
-    AfterMs(u128),
-    /// This Unix time.
-    AtMs(u64),
-}
-
-impl PeriodEnd {
-    /// Parses a duration or a date.
-    pub fn parse(text: &str) -> Result<Self, &'static str> {
-        let duration = units::seconds(text).map(|it| Self::AfterMs(it.as_millis()));
-        let end = duration.or_else(|_| parse_time(text, 0).map(Self::AtMs));
-        end.map_err(|_| "must be a duration such as 6h, or a time such as 2030-01-31T18:00:00Z")
-    }
-
-    fn parameter(self) -> String {
-        match self {
-            Self::AfterMs(ms) => format!("forMs={ms}"),
-            Self::AtMs(ms) => format!("untilMs={ms}"),
-        }
-    }
-}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -115,15 +89,6 @@ impl CommandClient {
         self.post_for_data("/api/access/nacos-tokens/refuse", "")?;
         Ok(Output::line("Nacos tokens are refused"))
     }
-}
-
-/// Describes a key. One without a secret has a password.
-pub(super) fn key_lines(name: &str, secret: Option<String>) -> [String; 2] {
-    let secret = secret.map_or_else(
-        || "password    set".to_owned(),
-        |it| format!("secret key  {it}"),
-    );
-    [format!("access key  {name}"), secret]
 }
 
 /// A JSON object with the text of a file, or of standard input for `-`, without its line end.

@@ -8,7 +8,6 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::cli::access::key_lines;
 use crate::cli::args::{KeyPermissions, TimeScale};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
@@ -348,6 +347,15 @@ pub(super) fn add_key_path(name: &str, permissions: &KeyPermissions, anyway: boo
     });
     let (key, patterns, may) = (escaped(name), patterns.concat(), permissions.may.as_str());
     format!("/api/access/add?name={key}{patterns}&may={may}&anyway={anyway}")
+}
+
+/// Describes a key. One without a secret has a password.
+pub(super) fn key_lines(name: &str, secret: Option<String>) -> [String; 2] {
+    let secret = secret.map_or_else(
+        || "password    set".to_owned(),
+        |it| format!("secret key  {it}"),
+    );
+    [format!("access key  {name}"), secret]
 }
 
 /// Percent-encodes a value for a URL's query string.

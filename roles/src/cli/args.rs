@@ -9,6 +9,7 @@ mod history;
 mod import_nacos;
 mod instance;
 pub mod manual;
+mod period;
 mod topics;
 
 use std::ffi::OsString;
@@ -22,7 +23,6 @@ use rollcall_base::config::{HTTP_VARIABLE, units};
 use rollcall_core::auth::AdminRole;
 use serde::Deserialize;
 
-use crate::cli::access::PeriodEnd;
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
@@ -34,6 +34,7 @@ pub use flags::Flags;
 pub use history::HistoryArgs;
 pub use import_nacos::ImportNacosArgs;
 pub use instance::{InstanceArgs, InstanceCommand, OverrideArgs};
+pub use period::PeriodEnd;
 
 /// The parsed command line.
 #[derive(Debug, Parser)]

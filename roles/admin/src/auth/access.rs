@@ -12,7 +12,7 @@ use rollcall_base::http::browser::is_from_browser;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::runtime::node_guard::PasswordDelay;
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole, PasswordClaim, derive_secret};
-use rollcall_core::gateway::GuessTarget;
+use rollcall_core::gateway::{GuessTarget, Principal};
 use rollcall_core::meta::MetaState;
 use rollcall_core::protocol::nacos::credentials::is_issued_token;
 use rollcall_io::clock::Clock;
@@ -248,7 +248,7 @@ pub(crate) fn check_secret(
         password_claim(policy, given, meta_state),
         &policy.root_secret,
     ) {
-        let name = &claim.principal.name;
+        let name = &claim.name;
         let derived =
             |born_ms| MaskedString::new(format!("{name}:{}", derive_secret(root, name, born_ms)));
         return match policy.node_guard.check_password(&claim, peer.ip()) {
@@ -285,7 +285,10 @@ fn identify(
         .match_secret(root, name, secret, Clock::now().wall_ms)
         .is_some();
     let grant = is_right.then(|| AuthMethod::Key(name.into()).with(key.power()));
-    (GuessTarget::Key(key.principal(name).owner()), grant)
+    (
+        GuessTarget::Key(Principal::key(name, key.generation()).owner()),
+        grant,
+    )
 }
 
 fn grant(

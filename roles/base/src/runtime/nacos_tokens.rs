@@ -27,5 +27,6 @@ pub(super) fn verify(keys: &AccessKeys, token: &str, now_ms: u64) -> Option<Prin
     });
     let NacosClaims { sub, exp } = decoded?.claims;
     let key = keys.find(&sub)?;
-    (now_ms / 1_000 <= exp && key.has_imported_secret(now_ms)).then(|| key.principal(&sub))
+    (now_ms / 1_000 <= exp && key.has_imported_secret(now_ms))
+        .then(|| Principal::key(&sub, key.generation()))
 }

@@ -73,7 +73,8 @@ impl NodeGuard {
     }
 
     fn delay(&self, address: IpAddr, claim: &PasswordClaim) -> Duration {
-        lock(&self.throttle).delay(Clock::monotonic(), address, &claim.failure)
+        let attempt = Attempt::of_password(claim, false);
+        lock(&self.throttle).delay(Clock::monotonic(), address, &attempt)
     }
 
     /// Returns what a request must wait for before [`Self::check_password`] can decide its claims.
@@ -99,15 +100,15 @@ impl NodeGuard {
         claim: &PasswordClaim,
         address: IpAddr,
     ) -> Result<Option<u64>, PasswordDelay> {
-        let (attempt, born_ms) = match self.passwords.find(claim) {
-            PasswordMatch::Right(born_ms) => (claim.success(), Some(born_ms)),
-            PasswordMatch::Wrong => (claim.failure, None),
+        let born_ms = match self.passwords.find(claim) {
+            PasswordMatch::Right(born_ms) => Some(born_ms),
+            PasswordMatch::Wrong => None,
             PasswordMatch::Unknown(_) => {
                 let wait = Some(self.delay(address, claim)).filter(|it| !it.is_zero());
                 return Err(wait.map_or(PasswordDelay::Busy, PasswordDelay::Throttled));
             }
         };
-        match self.judge(address, &attempt) {
+        match self.judge(address, &Attempt::of_password(claim, born_ms.is_some())) {
             Verdict::Wait(wait) => Err(PasswordDelay::Throttled(wait)),
             Verdict::Right | Verdict::Wrong(_) => Ok(born_ms),
         }
@@ -129,7 +130,7 @@ impl NodeGuard {
             Credential::Password(name, given) => {
                 let claim = guard.keys().password_claim(name, given, now_ms)?;
                 let checked = self.check_password(&claim, address).map_err(Refusal::from);
-                Some(checked.map(|secret| secret.map(|_| claim.principal)))
+                Some(checked.map(|secret| secret.map(|_| Principal::key(name, claim.generation))))
             }
             _ => None,
         }

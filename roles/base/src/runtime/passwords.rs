@@ -71,7 +71,7 @@ impl PasswordChecker {
                 lock(&self.cache).insert(&claim, hash, is_right);
             }
             if self.find(&claim) == PasswordMatch::Wrong {
-                on_wrong(address, &claim.failure);
+                on_wrong(address, &Attempt::of_password(&claim, false));
             }
             lock(&self.queue).remove(&claim);
             signal.store(true, Ordering::Release);
