@@ -196,5 +196,5 @@ fn a_node_without_memory_for_instances_still_takes_them_offline_and_adds_keys() 
     client.ok("DELETE", "instance", &instance(2));
     client.ok("DELETE", "instance", &instance(3));
     assert_eq!(register(200), 200);
-    Key::add(&node, "later", &SHOP);
+    Key::add(&node, "later", &["--publish", "shop", "--anyway"]);
 }
