@@ -15,9 +15,10 @@ const OTHER_REPLICAS: usize = 4;
 /// The headers of an id and a value.
 const HEADER_BYTES: usize = 100;
 /// An instance's record, grant and probe schedule on its home node, which may be the home of all.
-const LISTING_BYTES: usize = 1_000;
+const LISTING_BYTES: usize = 600;
 /// The text of an instance is stored, listed, and encoded for the settings file and for a snapshot.
-const INSTANCE_TEXT_COPIES: usize = 4;
+/// A restart also reads it from both.
+const INSTANCE_TEXT_COPIES: usize = 6;
 
 /// The memory that a node has for persistent instances.
 #[derive(Clone, Copy, Debug)]
