@@ -441,8 +441,8 @@ fn in_cluster(cluster: &str) -> PersistentInstance {
 }
 
 fn stored_clusters(node: &Node) -> Vec<String> {
-    let ids = node.meta.ids_in(PersistentInstance::STORAGE_GROUP);
-    let clusters = ids.filter_map(|id| id.data_id().split('#').nth(2));
+    let ids = node.meta.values_in(PersistentInstance::STORAGE_GROUP);
+    let clusters = ids.filter_map(|(id, _)| id.data_id().split('#').nth(2));
     let mut clusters: Vec<_> = clusters.map(str::to_owned).collect();
     clusters.sort();
     clusters
