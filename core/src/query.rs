@@ -4,7 +4,6 @@
 //! The HTTP server holds no registry state. It sends a query to one core or to all, and merges the
 //! results. Results come in pages, so a large query never keeps a core from its clients for long.
 
-pub mod listeners;
 pub mod names;
 mod page_builder;
 pub mod topic;
@@ -17,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::meta::config::ConfigKey;
 use crate::model::clients::ClientSelector;
+use crate::model::listeners::ListenerList;
 use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
@@ -299,7 +299,7 @@ pub enum QueryResult {
     /// For [`Query::Names`]. `None` while the core updates its directory, which each query advances.
     Names(Option<names::NamePage>),
     /// For [`Query::Listeners`].
-    Listeners(listeners::ListenerList),
+    Listeners(ListenerList),
 }
 
 /// Publishers in the list of one service. The records are shared, so the core copies no data.

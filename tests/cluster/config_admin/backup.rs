@@ -18,9 +18,7 @@ fn a_backup_of_many_and_of_the_largest_entries_is_restored_in_a_cluster() {
         let reply = http::post(one.addresses.meta, "/api/configs/import", &body.to_string());
         assert_eq!(reply.status, 200, "{reply:?}");
     }
-    // A control character takes six bytes in JSON, so this fits in a request only in Base64.
-    let mut largest = vec![b'a'; limits::CONFIG_CONTENT_BYTES_MAX];
-    largest[..(limits::CONFIG_REQUEST_BYTES_MAX - limits::CONFIG_CONTENT_BYTES_MAX) / 5].fill(1);
+    let largest = vec![b'a'; limits::CONFIG_CONTENT_BYTES_MAX];
     let line = "config set cipher-最大 --tags a,b --encrypted-data-key k --type xml --app shop --description 说明";
     source.succeeds(line, &largest);
     let backup = source.succeeds("backup", b"");

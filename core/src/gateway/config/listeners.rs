@@ -18,9 +18,9 @@ use crate::gateway::{ConfigGrant, Guard, Refusal, RefusalKind};
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::config::{ConfigKey, ConfigStore};
+use crate::model::listeners::{ListenerList, ListenerRow, ListenerState};
 use crate::model::names::{ConnectId, Name};
 use crate::protocol::nacos::config::ConfigName;
-use crate::query::listeners::{ListenerList, ListenerRow, ListenerState};
 
 use super::listen::{ListenKey, ListenRequest, Spelling, md5_of, too_many_for_client};
 

@@ -191,11 +191,12 @@ pub(super) fn roll_back(client: &CommandClient, args: &RollbackArgs) -> Result<O
     let mut route = format!("/api/config/rollback?before={}", args.before);
     route.extend(args.to.map(|id| format!("&version={id}")));
     route.extend(args.if_md5.iter().map(|md5| format!("&ifMd5={md5}")));
-    let response = request(client, "POST", &route, &key, "").map_err(|error| match error {
-        StatusError::Unavailable(_) | StatusError::Unreached(..) if args.to.is_none() => {
-            error.with_consequence("check `rollcall config history` before you retry, because a second rollback undoes the first")
+    let advice = "check the history before you retry, because a second rollback undoes the first";
+    let response = request(client, "POST", &route, &key, "").map_err(|error| {
+        match error.is_transient() && args.to.is_none() {
+            true => StatusError::Refused(format!("{error}; {advice}")),
+            false => error,
         }
-        error => error,
     })?;
     let ParsedRollback {
         version,

@@ -117,5 +117,7 @@ mod tests {
         let counts: Vec<_> = batches.iter().map(Vec::len).collect();
         assert_eq!(counts, [1_000, 200, 1, 300]);
         assert!(batches[2][0].len() + (64 << 10) < limits::CONFIG_REQUEST_BYTES_MAX);
+        let received: ConfigRecord = serde_json::from_str(&batches[2][0]).expect("a record");
+        assert!(received.content == records[1_200].content);
     }
 }

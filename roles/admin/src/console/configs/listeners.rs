@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::query::listeners::ListenerState;
+use rollcall_core::model::listeners::ListenerState;
 
 use super::entry_heading;
 use crate::configs;

@@ -13,10 +13,10 @@ use rollcall_core::gateway::config::{ConfigListeners, ListenKey, ListenRequest, 
 use rollcall_core::gateway::{Caller, Refusal};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::config::ConfigKey;
+use rollcall_core::model::listeners::ListenerList;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::protocol::nacos::GrpcMessage;
 use rollcall_core::protocol::nacos::config::{ConfigName, ListenedConfig, response};
-use rollcall_core::query::listeners::ListenerList;
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::CoreClock;
 use rollcall_io::executor::rt;
