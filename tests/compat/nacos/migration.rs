@@ -17,6 +17,8 @@ use stand_in::{PASSWORD, SIGNING_KEY, StandIn, USER};
 const GROUP: &str = "DEFAULT_GROUP";
 /// The two Java clients, and a provider that never moves.
 const PROVIDERS: [&str; 3] = ["127.1.0.1:80", "127.1.0.2:80", "127.1.0.3:80"];
+const ENTRIES: [&str; 4] = ["followed", "edited", "deleted", "dropped"];
+const PERSISTENT: &str = "ns/instance?serviceName=db&ip=db.invalid&port=1&ephemeral=false";
 const LONG_LIVED: &str =
     "metadata=preserved.heart.beat.timeout%3D900000,preserved.ip.delete.timeout%3D900000";
 
@@ -185,15 +187,13 @@ fn running_java_clients_move_to_a_cluster_without_a_shorter_list_or_a_lost_chang
     assert!(program::wait(&mut follower.0, WAIT_TIMEOUT).success());
 }
 
-#[test]
-fn a_repeated_import_follows_nacos_and_keeps_what_changed_in_rollcall() {
-    let (nacos, node) = (StandIn::start(), super::node(1));
-    let import = || nacos.import(std::slice::from_ref(&node));
-    let names = ["followed", "edited", "deleted", "dropped"];
-    names.iter().for_each(|it| nacos.publish(GROUP, it, "old"));
+/// Stores some data of each kind.
+fn fill(nacos: &StandIn) {
+    ENTRIES
+        .iter()
+        .for_each(|it| nacos.publish(GROUP, it, "old"));
     nacos.publish("mapping", "Echo", "a");
-    let persistent = "ns/instance?serviceName=db&ip=db.invalid&port=1&ephemeral=false";
-    nacos.change("POST", persistent);
+    nacos.change("POST", PERSISTENT);
     nacos.change(
         "POST",
         "console/namespaces?customNamespaceId=prod&namespaceName=Production",
@@ -206,6 +206,36 @@ fn a_repeated_import_follows_nacos_and_keeps_what_changed_in_rollcall() {
     eventually("Nacos lists the instance", || {
         instances(&nacos.node, "db").is_some_and(|it| it.len() == 1)
     });
+}
+
+/// Asserts that the user has its password and only its namespace, and that its instance stays offline.
+fn assert_user_registers_offline(node: &Rollcall) {
+    let token = Key {
+        name: USER.into(),
+        secret: PASSWORD.into(),
+    }
+    .log_in(node)
+    .expect("the password works");
+    let form = format!("accessToken={token}&serviceName=shop&ip=127.1.0.1&port=80");
+    let register = |form: &str| http::post_form(node.nacos(), "/nacos/v1/ns/instance", form).status;
+    assert_eq!(
+        [
+            register(&form),
+            register(&format!("{form}&namespaceId=prod"))
+        ],
+        [200, 403]
+    );
+    assert_eq!(
+        instances(node, "shop").expect("a list")[0]["enabled"],
+        false
+    );
+}
+
+#[test]
+fn a_repeated_import_follows_nacos_and_keeps_what_changed_in_rollcall() {
+    let (nacos, node) = (StandIn::start(), super::node(1));
+    let import = || nacos.import(std::slice::from_ref(&node));
+    fill(&nacos);
     let backup = || Cli::line("backup").at(node.addresses.meta).ok();
     let empty = backup();
     assert!(
@@ -220,25 +250,7 @@ fn a_repeated_import_follows_nacos_and_keeps_what_changed_in_rollcall() {
 
     assert_eq!(summary.matches(": 1 copied").count(), 5, "{summary}");
     assert_eq!(import().ok(), summary.replace("copied", "unchanged"));
-    let token = Key {
-        name: USER.into(),
-        secret: PASSWORD.into(),
-    }
-    .log_in(&node)
-    .expect("the password works");
-    let form = format!("accessToken={token}&serviceName=shop&ip=127.1.0.1&port=80");
-    let register = |form: &str| http::post_form(node.nacos(), "/nacos/v1/ns/instance", form).status;
-    assert_eq!(
-        [
-            register(&form),
-            register(&format!("{form}&namespaceId=prod"))
-        ],
-        [200, 403]
-    );
-    assert_eq!(
-        instances(&node, "shop").expect("a list")[0]["enabled"],
-        false
-    );
+    assert_user_registers_offline(&node);
     eventually("the instance is listed", || {
         instances(&node, "db").is_some_and(|it| it.len() == 1)
     });
@@ -250,10 +262,12 @@ fn a_repeated_import_follows_nacos_and_keeps_what_changed_in_rollcall() {
     ] {
         assert!(config(&node, line).is_some(), "{line}");
     }
-    names.iter().for_each(|it| nacos.publish(GROUP, it, "new"));
+    ENTRIES
+        .iter()
+        .for_each(|it| nacos.publish(GROUP, it, "new"));
     nacos.publish("mapping", "Echo", "a,c");
     nacos.change("DELETE", "cs/configs?group=DEFAULT_GROUP&dataId=dropped");
-    nacos.change("DELETE", persistent);
+    nacos.change("DELETE", PERSISTENT);
     eventually("Nacos drops the instance", || {
         instances(&nacos.node, "db") == Some(vec![])
     });
@@ -265,7 +279,7 @@ fn a_repeated_import_follows_nacos_and_keeps_what_changed_in_rollcall() {
         "{errors}"
     );
     assert_eq!(
-        names.map(|it| config(&node, &format!("get {it}"))),
+        ENTRIES.map(|it| config(&node, &format!("get {it}"))),
         [Some("new".into()), Some("mine".into()), None, None]
     );
     assert_eq!(

@@ -184,19 +184,7 @@ impl EntryCopier {
                 Ok(CopyOutcome::Deleted)
             }
             (CopyStep::Conflict, Some(record), Some(current)) if name.group == mapping::GROUP => {
-                let Some(merged) =
-                    mapping::merge(text(&current["content"]), text(&record["content"]))
-                else {
-                    return Ok(CopyOutcome::conflict());
-                };
-                if current["content"] == merged {
-                    return Ok(CopyOutcome::Unchanged);
-                }
-                job.change(
-                    &name.path("/set"),
-                    &json!({"content": merged, "ifMd5": current["md5"]}),
-                )?;
-                Ok(CopyOutcome::Copied)
+                merge(job, name, record, current)
             }
             (CopyStep::Conflict, ..) => Ok(CopyOutcome::conflict()),
             _ => Ok(CopyOutcome::Kept),
@@ -226,4 +214,23 @@ fn write(
         ));
     }
     Ok(())
+}
+
+fn merge(
+    job: &ImportJob<'_>,
+    name: &EntryName,
+    record: &Value,
+    current: &Value,
+) -> Fallible<CopyOutcome> {
+    let Some(merged) = mapping::merge(text(&current["content"]), text(&record["content"])) else {
+        return Ok(CopyOutcome::conflict());
+    };
+    if current["content"] == merged {
+        return Ok(CopyOutcome::Unchanged);
+    }
+    job.change(
+        &name.path("/set"),
+        &json!({"content": merged, "ifMd5": current["md5"]}),
+    )?;
+    Ok(CopyOutcome::Copied)
 }
