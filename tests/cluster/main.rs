@@ -48,7 +48,6 @@ mod nacos_tools;
 mod overrides;
 mod placement;
 mod pushes;
-mod recorded;
 mod refused_commands;
 mod releases;
 mod replication;

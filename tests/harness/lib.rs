@@ -37,6 +37,7 @@ pub mod preload;
 pub mod program;
 pub mod raw;
 pub mod relay;
+pub mod releases;
 pub mod seccomp;
 pub mod stall;
 pub mod systemd;

@@ -8,11 +8,10 @@ use std::process::Child;
 
 use rollcall_tests::addresses::free_port;
 use rollcall_tests::program::{Addresses, wait};
+use rollcall_tests::releases::rollcall;
 use rollcall_tests::{RawClient, WAIT_TIMEOUT, eventually, http};
 use serde_json::Value as Json;
 use tempfile::TempDir;
-
-use super::rollcall;
 
 const REMOTE: &str = "X-Forwarded-For: 10.0.0.9\r\n";
 const TOKEN: &str = "a-token-nobody-guesses";

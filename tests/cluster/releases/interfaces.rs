@@ -5,10 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use rollcall_tests::releases::{
+    assert_exports, entries, node_options, read, releases_with, rollcall, stdout,
+};
 use rollcall_tests::{Certificates, Options, Rollcall, http};
 use serde_json::Value as Json;
-
-use super::{assert_exports, entries, node_options, read, releases_with, rollcall, stdout};
 
 /// One line of `settings.txt`.
 struct Setting<'a> {

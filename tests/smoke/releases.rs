@@ -7,10 +7,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use rollcall_tests::releases::{
+    PROBES, assert_exports, entries, node_options, read, releases_with, rollcall, stdout,
+};
 use rollcall_tests::{Cluster, Rollcall, eventually, http};
 use serde_json::Value as Json;
-
-use super::{PROBES, assert_exports, entries, node_options, read, releases_with, rollcall, stdout};
 
 /// The recorded publishers never reconnect. With this setting they stay listed however slow the test host is.
 const GRACE: (&str, u32) = ("data.return_grace_ms", 600_000);
