@@ -1,5 +1,7 @@
 //! Config entries are durable, consistent and available as the guarantees state, whatever fails.
 
+mod bounds;
+mod history;
 mod releases;
 
 use std::collections::BTreeSet;
@@ -88,6 +90,7 @@ fn a_single_node_keeps_acknowledged_entries_through_a_kill_and_brings_them_into_
     assert_eq!(founder.metric("rollcall_config_entries"), 32);
     assert!(content(&founder, "large") == *large);
     assert_eq!(content(&founder, "e31"), "secret-31");
+    assert_eq!(history::actions(&founder, "e0"), ["delete", "create"]);
     let refused = try_set(&founder, "e31", "other");
     assert!(
         refused.body.contains("[nacos] config_api is false"),
@@ -256,5 +259,8 @@ fn nodes_catch_up_with_a_large_store_whose_log_was_compacted_by_size() {
         );
         let last = WRITES - 1;
         assert!(content(node, &format!("e{}", last % ENTRIES)) == *value(last));
+        eventually("the node has fetched the versions that it missed", || {
+            history::actions(node, "e0").len() == WRITES.div_ceil(ENTRIES)
+        });
     }
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster::{ClusterApplied, ClusterCommand};
+use rollcall_core::meta::cluster::{ClusterApplied, ClusterCommand, CommandPiece};
 use rollcall_core::meta::config::{
     ConfigAttributes, ConfigBatch, ConfigCommand, ConfigCondition, ConfigEntry, ConfigKey,
-    ConfigRefusal, ConfigResult,
+    ConfigRefusal, ConfigResult, HistoryCursor,
 };
 
 use super::super::runtime::Runtime;
@@ -209,4 +209,41 @@ fn a_config_write_that_changes_nothing_does_not_enter_the_log() {
 
         assert_eq!(last_index(), before);
     });
+}
+
+#[test]
+fn a_large_write_keeps_its_leader_at_10_mbit_only_if_it_comes_in_pieces() {
+    for is_split in [true, false] {
+        let run = SeededRun(1, World::new(1, false));
+        let world = Rc::clone(&run.1);
+        run.1.run(async move {
+            let leader = start_fast_cluster(&world).await;
+            world.network.rate.set(Some(1_250_000));
+            let leadership = || world.node(leader).expect("it runs").leadership();
+            let (before, write) = (
+                leadership(),
+                MetaCommand::Config(put("a", &"x".repeat(1 << 20), ConfigCondition::Any)),
+            );
+            let mut commands = vec![ClusterCommand::Admin(MetaCommand::Upgrade(HistoryCursor {
+                history: 1,
+                last_id: 0,
+            }))];
+            match is_split {
+                true => {
+                    commands.extend(CommandPiece::split(&write, 1, 1).map(ClusterCommand::Piece))
+                }
+                false => commands.push(ClusterCommand::Admin(write)),
+            }
+
+            for command in commands {
+                let proposal = world.propose_command(leader, command);
+                while leadership() == before && world.answer(leader, proposal).is_none() {
+                    Runtime::sleep(Duration::from_millis(1)).await;
+                }
+            }
+
+            assert_eq!(leadership() == before, is_split);
+            assert_eq!(read(&world, leader, "a").is_some(), is_split);
+        });
+    }
 }

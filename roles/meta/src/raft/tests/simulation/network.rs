@@ -5,9 +5,10 @@
 //! silent peer.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::AsyncOneshotSendExt;
@@ -28,6 +29,10 @@ pub(super) struct Network {
     /// Duplicated requests per thousand.
     pub(super) duplicated: Cell<usize>,
     pub(super) micros: RefCell<Range<u64>>,
+    /// The bytes per second that each node can send, if that is limited.
+    pub(super) rate: Cell<Option<u64>>,
+    /// When each node has sent all its requests so far.
+    busy_until: RefCell<BTreeMap<u64, Duration>>,
 }
 
 /// The latency of a healthy network, in microseconds.
@@ -40,11 +45,29 @@ impl Default for Network {
             lost: Cell::default(),
             duplicated: Cell::default(),
             micros: RefCell::new(HEALTHY_LATENCY_MICROS),
+            rate: Cell::default(),
+            busy_until: RefCell::default(),
         }
     }
 }
 
 impl Network {
+    /// Waits until a request and all earlier ones of its sender have left.
+    async fn queue(&self, from: u64, bytes: usize, executor: &Rc<Executor>) {
+        let Some(rate) = self.rate.get() else {
+            return;
+        };
+        let now = executor.now();
+        let start = self
+            .busy_until
+            .borrow()
+            .get(&from)
+            .map_or(now, |it| now.max(*it));
+        let end = start + Duration::from_micros(bytes as u64 * 1_000_000 / rate);
+        self.busy_until.borrow_mut().insert(from, end);
+        Rc::clone(executor).sleep(end - now).await;
+    }
+
     /// Delays a message and returns whether it arrives.
     async fn transmit(&self, from: u64, to: u64, executor: &Rc<Executor>) -> bool {
         let delay = executor.time(self.micros.borrow().clone());
@@ -67,6 +90,7 @@ impl RaftPeers for SimRaftPeers {
             let (request, responder) = (request.clone(), Rc::clone(&responder));
             world.executor.clone().spawn_at(WORLD, async move {
                 let (network, executor) = (&world.network, &world.executor);
+                network.queue(me, request.len(), executor).await;
                 if !network.transmit(me, to.0, executor).await {
                     return;
                 }
