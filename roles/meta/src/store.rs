@@ -267,7 +267,7 @@ impl SettingsStore {
         let versions = std::mem::take(&mut self.staged);
         set_format(write, self.format_of(state))?;
         if let Some(retention) = self.retention
-            && self.configs.cursor() != state.configs().cursor()
+            && (!versions.is_empty() || self.configs.cursor() != state.configs().cursor())
         {
             history::write(write, state.configs().cursor(), versions, retention)?;
         }
