@@ -16,6 +16,7 @@ mod difference;
 pub mod drained;
 pub mod leases;
 pub mod membership;
+pub mod memory;
 pub mod nacos_switches;
 pub mod namespaces;
 pub mod overrides;

@@ -553,9 +553,10 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
     for server in servers {
         server.stop(HTTP_SHUTDOWN_TIMEOUT).await;
     }
-    let Some(member) = member else {
-        return Ok(Vec::new());
-    };
+    member.as_deref().map_or(Ok(Vec::new()), stop_member)
+}
+
+fn stop_member(member: &membership::ClusterMember) -> Result<Vec<RunningCore>, StartError> {
     let cores = member.stop();
     if member.is_excluded_by_recovery() {
         return Err(StartError::Unavailable(EXCLUDED_BY_RECOVERY.to_owned()));

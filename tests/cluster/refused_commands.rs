@@ -40,6 +40,7 @@ const ADMIN_COMMANDS: [&str; 36] = [
     "restore BACKUP",
     "restore EMPTY",
     "access add-key orders",
+    "access rotate-key orders --overlap 1h",
     "access remove-key orders",
     "access list",
     "instance overrides",

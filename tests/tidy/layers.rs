@@ -31,7 +31,17 @@ const ORDER: [(&str, &[&str]); 4] = [
         ],
     ),
     ("roles/src", &["cli", "node"]),
-    ("roles/base/src", &["http", "data", "runtime", "config"]),
+    (
+        "roles/base/src",
+        &[
+            "http",
+            "data",
+            "runtime",
+            "config",
+            "config_archive",
+            "config_kind",
+        ],
+    ),
     (
         "bench/src",
         &[

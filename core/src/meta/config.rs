@@ -8,7 +8,6 @@ mod edit;
 mod entry;
 mod entry_map;
 mod key;
-mod memory;
 mod queue;
 mod refusal;
 mod sharing;
@@ -18,10 +17,9 @@ mod write;
 
 pub use command::{ConfigBatch, ConfigCommand, ConfigCondition};
 pub use edit::memory_for_new_entries;
-pub use entry::{ConfigAttributes, ConfigEntry};
+pub use entry::{ConfigAttributes, ConfigEntry, KeptAttributes};
 pub use entry_map::ConfigChange;
 pub use key::{ConfigKey, DEFAULT_NAMESPACE, InvalidConfigKey};
-pub use memory::ConfigMemory;
 pub use queue::ConfigWriteQueue;
 pub use refusal::{CONFIG_PROTOCOL, ConfigPart, ConfigRefusal, ConfigResult, NodeSupport};
 pub(super) use sharing::shared;
@@ -29,7 +27,7 @@ pub use store::ConfigStore;
 pub use version::{
     ConfigVersion, EntrySummary, HistoryCursor, VersionPage, VersionQuery, VersionSummary,
 };
-pub use write::{BatchContext, ConfigAuthor, ConfigWrite, KeptAttributes, WriteContext};
+pub use write::{BatchContext, ConfigAuthor, ConfigWrite, WriteContext};
 
 #[cfg(test)]
 pub(crate) mod tests;

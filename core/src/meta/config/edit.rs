@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use super::command::ConfigCommand;
-use super::entry::ConfigEntry;
+use super::entry::{ConfigEntry, KeptAttributes};
 use super::entry_map::EntryMap;
 use super::key::ConfigKey;
 use super::refusal::ConfigRefusal;
-use super::write::KeptAttributes;
 use crate::limits;
 
 /// What a command is applied with.

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use super::key::ConfigKey;
 use super::refusal::{ConfigPart, ConfigRefusal};
-use super::write::KeptAttributes;
 use crate::limits;
 use crate::model::names::Name;
 use encoding::EncodedEntry;
@@ -24,6 +23,21 @@ pub struct ConfigAttributes {
     pub app: Name,
     /// A description.
     pub description: Name,
+}
+
+/// The attributes that a request has omitted. If the entry exists, they keep their values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptAttributes {
+    /// The type.
+    pub kind: bool,
+    /// The application.
+    pub app: bool,
+    /// The description.
+    pub description: bool,
+    /// The search labels.
+    pub tags: bool,
+    /// The encrypted data key.
+    pub data_key: bool,
 }
 
 /// A text with its key.

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::command::ConfigCommand;
+use super::entry::KeptAttributes;
 use crate::model::names::Name;
 
 /// Who has made a change.
@@ -16,21 +17,6 @@ pub struct ConfigAuthor {
     pub address: Option<IpAddr>,
     /// The protocol of the request, as in logs and metrics.
     pub protocol: Name,
-}
-
-/// The attributes that a request has omitted. If the entry exists, they keep their values.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeptAttributes {
-    /// The type.
-    pub kind: bool,
-    /// The application.
-    pub app: bool,
-    /// The description.
-    pub description: bool,
-    /// The search labels.
-    pub tags: bool,
-    /// The encrypted data key.
-    pub data_key: bool,
 }
 
 /// The circumstances of one command.
