@@ -154,7 +154,10 @@ fn repeat(job: &ImportJob<'_>, name: &str, round: ImportRound<'_>, behind: &Atom
             && behind.fetch_sub(1, Ordering::SeqCst) == 1
         {
             let line = match job.tally.problems().len() {
-                0 => "Following Nacos; you can switch the clients".to_owned(),
+                0 => {
+                    "Following Nacos; you can switch the clients once pushEnabled is false in Nacos"
+                        .to_owned()
+                }
                 count => format!(
                     "Following Nacos; check the {count} items that were not copied before you switch the clients"
                 ),

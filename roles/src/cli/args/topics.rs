@@ -312,7 +312,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         details: "Copies namespaces, config entries, users, service settings, persistent instances and offline states. It never\n\
                   writes to Nacos or overwrites a change made in Rollcall, so it is safe to repeat. It lists what it could not\n\
                   copy, and then exits with 1. It needs the admin role `administer`.\n\n\
-                  With --follow, name all nodes in --http, and switch the clients once the command prints `Following Nacos`.",
+                  With --follow, name all nodes in --http, and wait for `Following Nacos`. Then set `pushEnabled` to false in\n\
+                  Nacos, which would otherwise push shrinking lists to 1.x clients by UDP, and switch the clients.",
         examples: &[
             "rollcall import-nacos http://10.9.0.1:8848/nacos --password-file nacos.txt --dry-run",
             "rollcall import-nacos http://10.9.0.1:8848/nacos --follow --http 10.0.0.1,10.0.0.2,10.0.0.3",

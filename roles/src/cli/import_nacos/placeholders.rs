@@ -72,7 +72,13 @@ impl PlaceholderKeeper {
         }
         let due = self.mirror.due(Clock::monotonic());
         let batch = &due[..due.len().min(limits::PLACEHOLDER_REQUESTS_PER_ROUND)];
+        let started = Instant::now();
         self.send_all(job, batch).and(read)?;
+        if started.elapsed() > job.args.grace / 2 {
+            warn(
+                "renewing the placeholders takes over half of the grace period; use a longer --grace",
+            );
+        }
         let counts @ [waiting, moved] =
             [self.mirror.placeholder_count(), self.mirror.moved_count()];
         if (catalog.is_some() || waiting > 0 || self.reported.is_some())
