@@ -183,7 +183,7 @@ fn smart_reload_on_any_node_pairs_heavy_nodes_with_light_ones() {
     assert_eq!([1, 2].map(|node| ask(node, "GET", &gather)), ["success"; 2]);
     clients.follow_until(&nodes, |counts| counts == [28, 1, 1]);
     let smart_reload = "/nacos/v3/admin/core/loader/smartReloadCluster";
-    assert!(ask(0, "POST", smart_reload).contains(r#""data":"Ok""#));
+    assert_eq!(ask(0, "POST", smart_reload), "Ok");
     clients.follow_until(&nodes, |counts| counts == [10, 10, 10]);
     assert_eq!(clients.moves, 10 + 18 + 18);
 }

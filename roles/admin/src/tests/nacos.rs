@@ -66,7 +66,7 @@ fn moving_clients_needs_permission() {
     assert_eq!(port.get(&one).body, "success");
     let to = "redirectAddress=10.0.0.2:8848";
     let some = format!("/nacos/v3/admin/core/loader/reloadCurrent?count=0&{to}");
-    assert_eq!(port.post(&some, "").json()["data"], "success");
+    assert_eq!(port.post(&some, "").body, "success");
     let remote = TestPort::of(&node, SESSION).between("10.0.0.9:1", "10.0.0.1:9603");
     assert_eq!(remote.get(&one).status, StatusCode::FORBIDDEN);
 
@@ -108,6 +108,15 @@ fn a_redirect_names_the_nacos_listener_of_the_other_node() {
 
         let (to, fraction) = (expected.map(Into::into), 0.25);
         assert_eq!(redirects, Poll::Ready(vec![Redirect { to, fraction }]));
+    }
+}
+
+#[test]
+fn a_move_has_an_envelope_for_the_clients_that_read_one() {
+    for (name, value) in [("accept", "application/json"), ("accept-charset", "UTF-8")] {
+        let port = TestPort::of(&golden(), SESSION).with(name, value);
+        let response = port.post("/nacos/v3/admin/core/loader/smartReloadCluster", "");
+        assert_eq!(response.json()["data"], "Ok");
     }
 }
 

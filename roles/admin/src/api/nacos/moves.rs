@@ -66,13 +66,17 @@ pub(crate) async fn move_clients(
     Ok(respond(call, Ok("success")))
 }
 
-/// Version 2 has the bare word, and version 3 an envelope.
+/// Scripts get the bare word. In version 3, a client that asks for JSON gets an envelope. So does Nacos's
+/// maintainer client, which asks only for a charset.
 fn respond(call: &ApiCall, result: Result<&'static str, &'static str>) -> HttpResponse {
     let (code, message, word) = match result {
         Ok(word) => (0, "success", word),
         Err(word) => (30_000, "server error", word),
     };
-    if call.request.head.uri.path().starts_with("/nacos/v3/") {
+    let head = &call.request.head;
+    let has = |name: &str, value: &str| head.headers.get(name).is_some_and(|it| it == value);
+    let wants_json = has("accept", "application/json") || has("accept-charset", "UTF-8");
+    if wants_json && head.uri.path().starts_with("/nacos/v3/") {
         reply::json(&json!({"code": code, "message": message, "data": word}))
     } else {
         reply::text(word)
