@@ -15,7 +15,7 @@ const TOKEN: &str = "a-token-nobody-guesses";
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
 /// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files that `run` writes.
-const ADMIN_COMMANDS: [&str; 36] = [
+const ADMIN_COMMANDS: [&str; 39] = [
     "status",
     "status --json",
     "status --wait 0",
@@ -42,6 +42,8 @@ const ADMIN_COMMANDS: [&str; 36] = [
     "access add-key orders",
     "access rotate-key orders --overlap 1h",
     "access remove-key orders",
+    "access accept-nacos-tokens --key-file KEY --until 1h",
+    "access refuse-nacos-tokens",
     "access list",
     "instance overrides",
     "config get a",
@@ -86,7 +88,8 @@ const LOCAL_COMMANDS: [&str; 9] = [
     "man",
     "help",
 ];
-const FILES: [(&str, &str); 3] = [
+const FILES: [(&str, &str); 4] = [
+    ("KEY", "a-signing-key-of-more-than-thirty-two-bytes"),
     (
         "BACKUP",
         r#"{"values":[{"dataId":"a","instanceId":"i","group":"g","data":"1"},{"dataId":"b","instanceId":"i","group":"g","data":"2"}]}"#,

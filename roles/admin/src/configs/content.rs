@@ -14,14 +14,19 @@ use serde_json::json;
 
 const BASE64: &str = "base64";
 
-/// The JSON of an object that has the field `content`, in a form that fits in a request.
+/// The JSON of an object that has the field `content`, or of an import of one, in a form that fits in a request.
 pub fn request_json(object: &impl Serialize) -> String {
     let plain = serde_json::to_string(object).expect("strings and numbers serialize");
     if plain.len() <= limits::CONFIG_CONTENT_BYTES_MAX / 2 * 3 {
         return plain;
     }
     let mut object = json!(object);
-    if let Some(content) = object.get_mut("content") {
+    let path = if object.get("configs").is_some() {
+        "/configs/0/content"
+    } else {
+        "/content"
+    };
+    if let Some(content) = object.pointer_mut(path) {
         *content = json!({ BASE64: STANDARD.encode(content.as_str().unwrap_or_default()) });
     }
     object.to_string()

@@ -59,7 +59,7 @@ impl ImportTarget {
         let body = if body.is_null() {
             String::new()
         } else {
-            body.to_string()
+            rollcall_admin::configs::content::request_json(body)
         };
         self.request(limits::IMPORT_LONG_TIMEOUT, |node| {
             let response: Value = node.request_json("POST", path, &body)?;
