@@ -58,7 +58,9 @@ fn parse<'a>(boundary: &str, body: &'a [u8]) -> Option<Vec<FormPart<'a>>> {
         }
         let (part, after) = split(rest, &delimiter)?;
         let (head, value) = split(part, b"\r\n\r\n")?;
-        fields.extend(named_part(std::str::from_utf8(head).ok()?, value));
+        // A file's name follows that of its field, and may have any encoding.
+        let head = head.utf8_chunks().next().map_or("", |it| it.valid());
+        fields.extend(named_part(head, value));
         rest = after;
     }
     None
@@ -92,7 +94,7 @@ mod tests {
     use super::*;
 
     const BODY: &[u8] = b"--B\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\n1\r\n2\r\n\
-        --B\r\ncontent-disposition: form-data; name=f; filename=\"x\"\r\n\r\n\xff\r\n\
+        --B\r\ncontent-disposition: form-data; name=f; filename=\"\xc5\xe4\"\r\n\r\n\xff\r\n\
         --B\r\nContent-Type: text/plain\r\nContent-Disposition: form-data; name=b\r\n\r\n\r\n--B--";
 
     #[test]
