@@ -53,16 +53,24 @@ impl NacosCatalog {
     pub(super) fn read(job: &ImportJob<'_>, previous: Option<&Self>) -> Fallible<Self> {
         job.source.check()?;
         let namespaces = job.source.namespaces()?;
+        let (mut services, mut done) = (BTreeMap::new(), 0);
         let (mut overviews, mut failures) = (Vec::new(), Vec::new());
         for (namespace, listed) in in_parallel(&Vec::from_iter(namespaces.ids), |it| list(job, it))
         {
+            // A namespace that cannot be listed keeps its services.
+            let kept = previous
+                .filter(|_| listed.is_err())
+                .into_iter()
+                .flat_map(|it| &it.services);
+            let kept = kept.filter(|(_, it)| it.name.namespace == *namespace);
+            services.extend(kept.map(|(id, it)| (id.clone(), Arc::clone(it))));
             failures.push((
                 format!("{namespace}/*"),
                 listed.map(|it| overviews.extend(it)).err(),
             ));
         }
         let known = |it: &ServiceOverview| previous?.services.get(&it.name.id());
-        let (mut services, mut done) = (BTreeMap::new(), 0);
+
         for batch in overviews.chunks(10 * limits::IMPORT_BATCH_ITEMS) {
             for (overview, read) in in_parallel(batch, |it| it.read(job, known(it))) {
                 let (id, service) = (overview.name.id(), read.as_ref().ok().or(known(overview)));
