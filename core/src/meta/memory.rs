@@ -61,10 +61,13 @@ impl ConfigMemory {
     }
 
     /// The size to which the entries may grow. Registrations cannot take the first eighth of the
-    /// share. A store that was too large from the start has a little room for corrections.
+    /// share. There is a little room for corrections in a full budget, and in a store that was too large
+    /// from the start.
     pub fn limit(&self) -> usize {
         let free = self.used.saturating_add(self.budget.free_bytes());
-        let own = free.clamp(self.share() / 8, self.share());
+        let own = free
+            .max(self.used + self.used / 64)
+            .clamp(self.share() / 8, self.share());
         let smallest = self.peers.values().map(|it| it.bytes).fold(own, usize::min);
         smallest.max(self.inherited + self.inherited / 256)
     }
@@ -131,6 +134,8 @@ mod tests {
             lists.set(bytes);
             memory.limit()
         });
+        memory.set_used(6_400);
+        assert_eq!(memory.limit(), 6_500);
         drop(lists);
         let free = [3_000, 50_000].map(|bytes| {
             memory.set_used(bytes);
