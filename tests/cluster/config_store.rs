@@ -212,6 +212,7 @@ fn an_unchanged_value_costs_no_log_entry_and_a_stale_node_loses_no_write() {
         // The metric is refreshed once a second.
         while started_at.elapsed() < Duration::from_millis(1_500) {
             set(&meta, "a", "one");
+            set(&session, "large", &"x".repeat(limits::COMMAND_PIECE_BYTES));
             write(
                 session.addresses.meta,
                 "a",

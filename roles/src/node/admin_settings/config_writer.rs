@@ -180,14 +180,16 @@ impl AdminSettings {
                     .iter()
                     .map(|it| it.write.context.clone())
                     .collect();
-                return commit(MetaCommand::RecordedBatch(
-                    batch,
-                    BatchContext {
-                        writes,
-                        memory_limit,
-                    },
-                ))
-                .await;
+                return self
+                    .commit_recorded(
+                        batch,
+                        BatchContext {
+                            writes,
+                            memory_limit,
+                        },
+                        commit,
+                    )
+                    .await;
             }
             Err(ProposalError::Refused(MetaRefusal::Config(obstacle))) => obstacle,
             Err(error) => return Err(error),
@@ -215,6 +217,36 @@ impl AdminSettings {
             return outcome_of(Ok(0));
         }
         commit(MetaCommand::ConfigBatch(batch)).await
+    }
+
+    /// The leader gets a large batch in pieces, and so cannot see that it changes nothing. This node
+    /// decides that instead, once an empty batch has brought its replica up to date.
+    async fn commit_recorded(
+        &self,
+        batch: ConfigBatch,
+        context: BatchContext,
+        commit: &Commit,
+    ) -> WriteResult {
+        let barrier = ConfigBatch {
+            writer: !batch.writer,
+            commands: Vec::new(),
+            ..batch
+        };
+        let command = MetaCommand::RecordedBatch(batch, context);
+        let unchanged = || {
+            let (batch, context) = command.config_batch()?;
+            self.state().configs().results_if_unchanged(batch, context)
+        };
+        if command.is_large() && unchanged().is_some() {
+            commit(MetaCommand::ConfigBatch(barrier)).await?;
+            if let Some(results) = unchanged() {
+                return Ok(ProposalOutcome {
+                    applied: AppliedCommand::of_configs(results),
+                    affected: 0,
+                });
+            }
+        }
+        commit(command).await
     }
 
     /// The size of the store, and the results of this node's writes.
