@@ -26,14 +26,24 @@ use crate::sys;
 
 type Job = Box<dyn FnOnce() + Send>;
 
+/// If glommio's preemption timer expires before the next task runs, as it can on an overloaded host, glommio
+/// sleeps in its own rings, where nothing wakes it. No task needs that timer, so it never expires.
+const PREEMPT_AFTER: Duration = Duration::from_secs(50 * 365 * 86_400);
+/// glommio returns only when no task is ready, so tasks stop after this many polls once the main one has ended.
+const FINAL_POLLS_MAX: u32 = 10_000;
+
 thread_local! {
     static HAS_RUN: Cell<bool> = const { Cell::new(false) };
+    /// Set when the main task has ended.
+    static POLLS_LEFT: Cell<Option<u32>> = const { Cell::new(None) };
     static CURRENT: RefCell<Option<(Arc<RemoteWakes>, SyncSender<Job>)>> = const { RefCell::new(None) };
 }
 
 /// The tasks that other threads have woken, each once.
 struct RemoteWakes {
     tasks: Mutex<Vec<Arc<TaskWaker>>>,
+    /// The wakers that other threads have dropped. glommio would free their tasks only after a preemption.
+    dropped: Mutex<Vec<Waker>>,
     eventfd: File,
 }
 
@@ -48,6 +58,24 @@ impl RemoteWakes {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn dropped(&self) -> MutexGuard<'_, Vec<Waker>> {
+        self.dropped.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_current(self: &Arc<Self>) -> bool {
+        let is_same = CURRENT.try_with(|it| {
+            it.borrow()
+                .as_ref()
+                .is_some_and(|(it, _)| Arc::ptr_eq(it, self))
+        });
+        is_same == Ok(true)
+    }
+
+    fn signal(&self) {
+        // The write fails only when the counter is full, and then the executor wakes anyway.
+        let _ = (&self.eventfd).write(&1_u64.to_ne_bytes());
+    }
+
     async fn deliver(self: Arc<Self>, eventfd: Source<File>) {
         loop {
             eventfd.expect_blocking(Direction::Read);
@@ -59,6 +87,8 @@ impl RemoteWakes {
                 waker.is_queued.store(false, SeqCst);
                 waker.task.wake_by_ref();
             }
+            let dropped = std::mem::take(&mut *self.dropped());
+            drop(dropped);
         }
     }
 }
@@ -69,17 +99,21 @@ impl Wake for TaskWaker {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        let is_local = CURRENT.try_with(|it| {
-            it.borrow()
-                .as_ref()
-                .is_some_and(|(it, _)| Arc::ptr_eq(it, &self.executor))
-        });
-        if is_local == Ok(true) {
+        if self.executor.is_current() {
             self.task.wake_by_ref();
         } else if !self.is_queued.swap(true, SeqCst) {
             self.executor.lock().push(Arc::clone(self));
-            // The write fails only when the counter is full, and then the executor wakes anyway.
-            let _ = (&self.executor.eventfd).write(&1_u64.to_ne_bytes());
+            self.executor.signal();
+        }
+    }
+}
+
+impl Drop for TaskWaker {
+    fn drop(&mut self) {
+        if !self.executor.is_current() {
+            let task = std::mem::replace(&mut self.task, Waker::noop().clone());
+            self.executor.dropped().push(task);
+            self.executor.signal();
         }
     }
 }
@@ -97,16 +131,19 @@ pub(super) fn run<T: Future + 'static>(
         .spawn(|| queued.into_iter().for_each(|job| job()))?;
     let executor = LocalExecutorBuilder::new(cpu.map_or(Placement::Unbound, Placement::Fixed))
         .name(name)
+        .preempt_timer(PREEMPT_AFTER)
         .io_memory(REGISTERED_BYTES)
         .ring_depth(SCHEDULER_ENTRIES as usize)
         .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
         .make()?;
     let remote = Arc::new(RemoteWakes {
         tasks: Mutex::default(),
+        dropped: Mutex::default(),
         eventfd: sys::eventfd()?,
     });
     Reactor::install(sizes)?;
     let eventfd = Source::new(remote.eventfd.try_clone()?)?;
+    POLLS_LEFT.set(None);
     CURRENT.set(Some((Arc::clone(&remote), jobs)));
     let output = executor.run(async {
         drop(spawn(remote.deliver(eventfd)));
@@ -116,6 +153,7 @@ pub(super) fn run<T: Future + 'static>(
             if let Poll::Ready(output) =
                 Pin::new(&mut main).poll(&mut Context::from_waker(Waker::noop()))
             {
+                POLLS_LEFT.set(Some(FINAL_POLLS_MAX));
                 return Poll::Ready(output);
             }
             reactor.borrow_mut().turn(!HAS_RUN.take());
@@ -132,6 +170,11 @@ pub(super) fn run<T: Future + 'static>(
 pub(super) fn spawn<T: Future + 'static>(future: T) -> glommio::task::JoinHandle<T::Output> {
     let (mut future, mut waker) = (Box::pin(future), None);
     let tracked = poll_fn(move |context| {
+        match POLLS_LEFT.get() {
+            Some(0) => return Poll::Pending,
+            Some(left) => POLLS_LEFT.set(Some(left - 1)),
+            None => {}
+        }
         HAS_RUN.set(true);
         let waker = waker.get_or_insert_with(|| {
             Waker::from(Arc::new(TaskWaker {
@@ -159,4 +202,27 @@ fn current() -> (Arc<RemoteWakes>, SyncSender<Job>) {
     CURRENT
         .with_borrow(Clone::clone)
         .expect("tasks run on an executor")
+}
+
+#[cfg(test)]
+mod tests {
+    mod process_tier {
+        use super::super::*;
+
+        #[test]
+        #[ignore = "needs io_uring"]
+        fn an_executor_is_never_preempted_and_ends_beside_a_busy_task() {
+            let is_preempted = run("test", None, RingSizes::FULL, || async {
+                drop(spawn(poll_fn(|context| {
+                    context.waker().wake_by_ref();
+                    Poll::<()>::Pending
+                })));
+                // Longer than glommio's default.
+                thread::sleep(Duration::from_millis(150));
+                glommio::executor().need_preempt()
+            });
+
+            assert_eq!(is_preempted.ok(), Some(false));
+        }
+    }
 }
