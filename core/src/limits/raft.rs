@@ -16,6 +16,11 @@ pub const RAFT_APPEND_BYTES_MAX: usize = 64 << 10;
 /// A larger admin command enters the log in pieces of this size, because heartbeats wait behind an entry
 /// on its link. A piece takes 50 ms at 10 Mbit/s.
 pub const COMMAND_PIECE_BYTES: usize = 60 << 10;
+/// Pieces grow to this size while their commits are fast. A follower outside the fast majority still
+/// receives one within 200 ms at 10 Mbit/s.
+pub const COMMAND_PIECE_BYTES_MAX: usize = 4 * COMMAND_PIECE_BYTES;
+/// Pieces shrink if a commit takes longer, and grow if it takes less than half as long.
+pub const COMMAND_PIECE_DURATION_MAX: Duration = Duration::from_millis(120);
 /// Maximum number of commands that one node commits in pieces at a time.
 pub const UPLOADS_PER_NODE_MAX: usize = 3;
 /// Maximum size of all incomplete commands in the cluster state. The one that has been idle longest makes room.

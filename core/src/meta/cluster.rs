@@ -21,7 +21,7 @@ use crate::model::names::{Incarnation, Name, NodeId};
 use uploads::Uploads;
 
 pub use encoded::EncodedState;
-pub use uploads::CommandPiece;
+pub use uploads::{CommandPiece, CommandPieces};
 
 /// The permanent id of a cluster, independent of its name. The bootstrapping node chooses it at
 /// random.

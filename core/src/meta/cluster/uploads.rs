@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -33,28 +34,56 @@ pub struct CommandPiece {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Uploads(Vec<(UploadId, Vec<CommandPiece>)>);
 
+/// The remaining pieces of a command.
+pub struct CommandPieces {
+    upload: UploadId,
+    encoded: Vec<u8>,
+    offset: usize,
+    index: usize,
+    size: usize,
+}
+
+impl CommandPieces {
+    /// Adapts the size of the next piece to the time that the commit of the last one took.
+    pub fn on_committed(&mut self, elapsed: Duration) {
+        if elapsed < limits::COMMAND_PIECE_DURATION_MAX / 2 {
+            self.size = limits::COMMAND_PIECE_BYTES_MAX.min(2 * self.size);
+        } else if elapsed > limits::COMMAND_PIECE_DURATION_MAX {
+            self.size = limits::COMMAND_PIECE_BYTES.max(self.size / 2);
+        }
+    }
+}
+
+impl Iterator for CommandPieces {
+    type Item = CommandPiece;
+
+    fn next(&mut self) -> Option<CommandPiece> {
+        let bytes = self.encoded[self.offset..].chunks(self.size).next()?;
+        self.offset += bytes.len();
+        self.index += 1;
+        Some(CommandPiece {
+            upload: self.upload,
+            index: self.index - 1,
+            is_last: self.offset == self.encoded.len(),
+            bytes: Arc::new(ByteBuf::from(bytes)),
+        })
+    }
+}
+
 impl CommandPiece {
     /// Splits a command. `number` must be new for the proposer's `incarnation`.
-    pub fn split(
-        command: &MetaCommand,
-        incarnation: u64,
-        number: u64,
-    ) -> impl ExactSizeIterator<Item = Self> + use<> {
-        let encoded =
-            bincode::serialize(command).expect("strings, numbers and lists always serialize");
-        let size = limits::COMMAND_PIECE_BYTES;
-        (0..encoded.len().div_ceil(size)).map(move |index| {
-            let rest = &encoded[index * size..];
-            Self {
-                upload: UploadId {
-                    incarnation,
-                    number,
-                },
-                index,
-                is_last: rest.len() <= size,
-                bytes: Arc::new(ByteBuf::from(&rest[..rest.len().min(size)])),
-            }
-        })
+    pub fn split(command: &MetaCommand, incarnation: u64, number: u64) -> CommandPieces {
+        CommandPieces {
+            upload: UploadId {
+                incarnation,
+                number,
+            },
+            encoded: bincode::serialize(command)
+                .expect("strings, numbers and lists always serialize"),
+            offset: 0,
+            index: 0,
+            size: limits::COMMAND_PIECE_BYTES,
+        }
     }
 
     /// Whether the piece completes its command.
@@ -81,7 +110,7 @@ impl Uploads {
         let received = position.map_or(0, |at| self.0[at].1.len());
         if piece.index < received {
             return Ok(None);
-        } else if piece.index > received || piece.bytes.len() > limits::COMMAND_PIECE_BYTES {
+        } else if piece.index > received {
             return Err(ClusterRefusal::Incomplete);
         }
         let mut pieces = position.map_or_else(Vec::new, |at| self.0.remove(at).1);
@@ -106,9 +135,16 @@ impl Uploads {
         if let Some(abandoned) = own.nth_back(limits::UPLOADS_PER_NODE_MAX) {
             self.0.remove(abandoned);
         }
-        let mut pieces: usize = self.0.iter().map(|(_, it)| it.len()).sum();
-        while pieces * limits::COMMAND_PIECE_BYTES > limits::UPLOADS_BYTES_MAX {
-            pieces -= self.0.remove(0).1.len();
+        let size = |piece: &CommandPiece| piece.bytes.len().max(limits::COMMAND_PIECE_BYTES);
+        while self
+            .0
+            .iter()
+            .flat_map(|(_, it)| it)
+            .map(size)
+            .sum::<usize>()
+            > limits::UPLOADS_BYTES_MAX
+        {
+            self.0.remove(0);
         }
     }
 }
@@ -145,6 +181,18 @@ mod tests {
                 ]
         );
         assert_eq!(uploads, Uploads::default());
+    }
+
+    #[test]
+    fn pieces_grow_only_while_their_commits_are_fast() {
+        let mut pieces = CommandPiece::split(&command(30), 1, 1);
+
+        let kib = [200, 5, 100, 5, 5, 200].map(|millis| {
+            pieces.on_committed(Duration::from_millis(millis));
+            pieces.next().unwrap().bytes.len() >> 10
+        });
+
+        assert_eq!(kib, [60, 120, 120, 240, 240, 120]);
     }
 
     #[test]

@@ -5,9 +5,12 @@ use std::time::Duration;
 
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
-use rollcall_core::meta::cluster::{ClusterCommand, ClusterRefusal, CommandPiece, CommandResult};
+use rollcall_core::meta::cluster::{
+    ClusterCommand, ClusterRefusal, CommandPiece, CommandPieces, CommandResult,
+};
 use rollcall_core::meta::consensus::{ConsensusEvent, NotCommitted, ProposalId};
 use rollcall_core::meta::membership::Source;
+use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
 use super::member::ClusterMember;
@@ -50,10 +53,11 @@ impl ClusterMember {
 
     async fn commit_pieces(
         self: &Rc<Self>,
-        pieces: impl Iterator<Item = CommandPiece>,
+        mut pieces: CommandPieces,
     ) -> Result<CommandResult, NotCommitted> {
         let mut outcome = Err(NotCommitted::Busy);
-        for piece in pieces {
+        while let Some(piece) = pieces.next() {
+            let started_at = Clock::monotonic();
             for _ in 0..PIECE_TRIES {
                 outcome = self
                     .propose(ClusterCommand::Piece(piece.clone()))
@@ -65,6 +69,7 @@ impl ClusterMember {
                 }
                 rt::sleep(limits::LEASE_RENEW_INTERVAL).await;
             }
+            pieces.on_committed(Clock::monotonic().since(started_at));
             if outcome.clone()? == Err(ClusterRefusal::Incomplete) {
                 return Err(NotCommitted::Busy);
             }
