@@ -210,7 +210,7 @@ mod tests {
         use super::super::*;
 
         #[test]
-        #[ignore = "needs io_uring"]
+        #[ignore = "process tier: needs io_uring"]
         fn an_executor_is_never_preempted_and_ends_beside_a_busy_task() {
             let is_preempted = run("test", None, RingSizes::FULL, || async {
                 drop(spawn(poll_fn(|context| {
