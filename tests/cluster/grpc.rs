@@ -97,7 +97,9 @@ fn a_call_that_is_not_served_gets_the_status_of_the_specification() {
     let mut client = FrameClient::connect(node.nacos_grpc(), &[]);
     let health = grpc::encode("HealthCheckRequest", &json!({}), None);
     let compressed = [&[1], &health[1..]].concat();
-    let too_large = vec![0, 0, 0x80, 0, 1];
+    let length =
+        u32::try_from(rollcall_core::limits::GRPC_MESSAGE_BYTES_MAX + 1).expect("a length");
+    let too_large = [&[0][..], &length.to_be_bytes()].concat();
     let cases = [
         ("POST", UNARY, "text/plain", &health, (":status", "415")),
         ("PUT", UNARY, GRPC, &health, (":status", "405")),
