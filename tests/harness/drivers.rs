@@ -289,6 +289,8 @@ static NACOS_RUST_TLS: NativeDriver = NativeDriver {
         "tls",
         "--target-dir",
         "target/tls",
+        // Reuses the dependencies that the build without TLS has compiled.
+        "--config=build.build-dir='target'",
     ],
     output: "target/tls/debug/driver",
     built: OnceLock::new(),
