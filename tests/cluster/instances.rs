@@ -228,4 +228,30 @@ fn any_node_pins_an_override_that_outlives_its_instance() {
     eventually("the override has ended", || {
         overrides().lines().count() == 1
     });
+    find_an_instance_of_a_large_service_in_every_console(&nodes);
+}
+
+/// The service is larger than one message between nodes.
+fn find_an_instance_of_a_large_service_in_every_console(nodes: &[Rollcall]) {
+    let (mut provider, padding) = (nodes[0].client(), "x".repeat(30_000));
+    for port in 1..=300 {
+        let value = format!("10.0.0.9:{port}?nacos.healthy={}&a={padding}", port != 299);
+        let id = port.to_string();
+        provider
+            .register_ok(&Registration::new("large", &id).publish(Some(&[Text::from(&*value)])));
+    }
+    for node in nodes {
+        for (page, text) in [
+            (
+                "service?id=large%23%40%23%23%40%23&offset=250",
+                "\"row\">10.0.0.9:300<",
+            ),
+            ("services?health=unhealthy&sort=health", "299 of 300"),
+        ] {
+            let path = format!("/console/{page}");
+            eventually(page, || {
+                http::get(node.addresses.session, &path).body.contains(text)
+            });
+        }
+    }
 }

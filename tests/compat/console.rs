@@ -3,6 +3,7 @@
 use rollcall_tests::browser::Browser;
 use rollcall_tests::config;
 use rollcall_tests::grpc::NacosGrpcClient;
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{ClientKind, Options, Registration, Rollcall, SimClient, Text, http};
 use serde_json::{Value, json};
 
@@ -152,6 +153,53 @@ fn a_browser_takes_an_instance_offline_and_edits_it() {
     browser.wait_for("[role=status]", "Done.");
     assert_eq!(browser.count("#instances .pair", "track="), 0);
     assert_eq!(browser.take_errors(), [""; 0]);
+}
+
+#[test]
+fn a_browser_finds_one_of_many_instances_and_reports_an_unreachable_node() {
+    let mut browser = Browser::start();
+    let mut node = Rollcall::with(Options::cores(1).set("admin.token", TOKEN));
+    let console = format!("http://{}/console", node.addresses.meta);
+    let value = |port| Text::from(&*format!("10.0.0.1:{port}"));
+    let values: Vec<_> = (2_000..2_300).map(value).collect();
+    let mut provider = node.client();
+    provider.register_ok(&Registration::new("com.example.Shop", "many").publish(Some(&values)));
+    provider.register_ok(&Registration::new("cart", "one").publish(Some(&values[..1])));
+    browser.open(&format!("{console}/service?id={SHOP}"));
+    browser.click("Sign in");
+    browser.fill("Secret", TOKEN);
+    browser.click("Sign in");
+
+    browser.click("Last page");
+    browser.wait_for("#instances .pages", "251–300 of 300");
+    browser.fill("Address, application or metadata", ":224");
+    browser.click("Filter");
+    browser.click("Take offline… 10.0.0.1:2247");
+    browser.wait_for("h1", "Take instance offline?");
+    browser.click("Take offline");
+    browser.wait_for("#instances .tabs", "Offline 1");
+    assert_eq!(browser.count("#instances tbody tr", "10.0.0.1"), 10);
+    browser.open(&format!("{console}/services"));
+    browser.click("Healthy instances");
+    browser.wait_for("tbody tr:first-child", "299 of 300");
+    browser.choose("Health", "unhealthy");
+    browser.click("Search");
+    browser.wait_for(".totals", "1 service");
+    assert_eq!(browser.take_errors(), [""; 0]);
+
+    browser.set_bad_gateway(true);
+    browser.wait_for("#outage", "HTTP 502");
+    browser.set_bad_gateway(false);
+    browser.wait_for("#outage[hidden] + main", "299 of 300");
+    browser.open(&console);
+    freeze(node.pid());
+    browser.wait_for("#outage", "timed out");
+    assert_eq!(browser.count("body", "Healthy"), 0);
+    signal(node.pid(), "CONT");
+    browser.wait_for("#outage[hidden] + main .verdict", "Healthy");
+    node.kill();
+    browser.wait_for("#outage", "Node unreachable");
+    assert_eq!(browser.count("body", "Healthy"), 0);
 }
 
 #[test]

@@ -56,6 +56,11 @@ impl Browser {
         self.execute(json!({ "do": "offline", "value": is_offline }));
     }
 
+    /// Answers every request with a proxy's 502, or stops doing so.
+    pub fn set_bad_gateway(&mut self, is_bad: bool) {
+        self.execute(json!({ "do": "badGateway", "value": is_bad }));
+    }
+
     /// Deletes the cookies, as their expiry does.
     pub fn clear_cookies(&mut self) {
         self.execute(json!({ "do": "forget" }));

@@ -33,6 +33,8 @@ use super::peer_query::CatalogPeerQuery;
 use super::service_names;
 use context::Context;
 
+pub(crate) use scan::remote_publishers;
+
 /// Answers a tool's request.
 pub async fn answer(
     node: &dyn AdminNode,

@@ -1,20 +1,23 @@
 //! The web console.
 //!
-//! Pages are rendered on the server from live queries. A small script refreshes them and keeps drafts.
-//! Everything else works without it. Pages load nothing from other origins and have no inline
-//! scripts or styles, so names that clients chose are always plain text. The admin server
-//! authorizes console requests like any others.
+//! Pages are rendered on the server from live queries. A small script refreshes them, reports an
+//! unreachable node and keeps drafts. Everything else works without it. Pages load nothing from other
+//! origins and have no inline scripts or styles, so names that clients chose are always plain text.
+//! The admin server authorizes console requests like any others.
 
 mod actions;
 mod address;
+mod choice;
 mod cluster;
 pub(super) mod configs;
 mod connections;
 pub mod figures;
 mod history;
 mod instances;
+mod namespaces;
 mod operators;
 mod overview;
+mod paging;
 mod parts;
 mod plot;
 mod service;
@@ -89,6 +92,10 @@ impl PageContext<'_> {
         self.params.value(name)
     }
 
+    fn path(&self) -> &str {
+        self.page.split('?').next().unwrap_or_default()
+    }
+
     /// The link to the sign-in page, which then returns to this page.
     fn sign_in_link(&self) -> String {
         link(SIGN_IN, &[("next", &redact_url(self.page))])
@@ -110,7 +117,8 @@ pub(super) async fn render(
         ConsolePage::Overview => ("Overview", ROOT, overview::page(context).await),
         ConsolePage::Services => ("Services", MENU[1].0, services::page(context).await?),
         ConsolePage::Service => {
-            let name = context.value("id").unwrap_or_default();
+            let id = context.value("id").unwrap_or_default();
+            let name = id.rsplitn(3, "#@#").last().unwrap_or(id);
             (name, MENU[1].0, service::page(context).await?)
         }
         ConsolePage::Instance => (
@@ -126,7 +134,7 @@ pub(super) async fn render(
         ),
         ConsolePage::Connections => ("Connections", MENU[3].0, connections::page(context).await?),
         ConsolePage::History => ("History", timeline::PATH, timeline::page(context).await),
-        ConsolePage::Operators => ("Admin", MENU[5].0, operators::page(context)),
+        ConsolePage::Operators => ("Admin", MENU[5].0, operators::page(context)?),
         ConsolePage::Confirm(action) => (
             "Confirm",
             MENU[5].0,
@@ -189,7 +197,7 @@ fn link(path: &str, given: &[(&str, &str)]) -> String {
     let mut link = path.to_owned();
     for (name, value) in given.iter().filter(|(_, value)| !value.is_empty()) {
         link.push(if link.len() == path.len() { '?' } else { '&' });
-        link.push_str(name);
+        link.extend(utf8_percent_encode(name, NON_ALPHANUMERIC));
         link.push('=');
         link.extend(utf8_percent_encode(value, NON_ALPHANUMERIC));
     }
@@ -236,6 +244,7 @@ fn layout(title: &str, active_path: &str, who: &Markup, content: &Markup) -> Mar
                     } }
                     div.who { span #state role="status" {} (who) }
                 }
+                section #outage.health.ill role="alert" hidden { p.verdict {} p.soft {} }
                 main #content { (content) }
             }
         }

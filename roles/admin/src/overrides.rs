@@ -25,8 +25,8 @@ use super::node::AdminNode;
 use super::settings;
 use listing::Occupancy;
 
-pub(super) use listing::answer;
 pub use listing::has_room;
+pub(super) use listing::{answer, publishers};
 
 /// The action under which changes outside the admin API appear in the audit log.
 const AUDIT_ACTION: &str = "instance override";
@@ -94,7 +94,7 @@ fn record(
 ) {
     let (node, service, address) = (Rc::clone(node), service.clone(), address.clone());
     rt::spawn(async move {
-        let listed = listing::publishers(&*node, &service, Some(&address));
+        let listed = publishers(&*node, &service, Some(&address));
         let listed = rt::timeout(limits::HISTORY_VERSION_TIMEOUT, listed).await;
         let mut listed = listed.into_iter().flatten().flatten();
         let publisher = listed.find(|it| address.count_in(it) > 0);
@@ -165,7 +165,7 @@ pub async fn instances_of(
     service: &DataInfoId,
     address: Option<&InstanceAddress>,
 ) -> Result<Vec<EffectiveInstance>, Refusal> {
-    let publishers = listing::publishers(node, service, address).await?;
+    let publishers = publishers(node, service, address).await?;
     let settings = node.meta();
     let instances = publishers.iter();
     let instances = instances.flat_map(|it| overrides::effective_instances(&settings, service, it));

@@ -185,7 +185,7 @@ impl AdminServer {
             self.refuse(Protocol::Admin, call.request.peer, error);
         }
         match (console::is_console_path(route.path), route.is_change()) {
-            (true, true) => console::result_page(outcome),
+            (true, true) => console::result_page(outcome, &call.params),
             (true, false) => outcome.unwrap_or_else(|error| console::error_page(&error)),
             (false, _) => outcome.unwrap_or_else(ApiError::into_response),
         }

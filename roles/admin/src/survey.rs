@@ -7,6 +7,7 @@
 mod address;
 pub(super) mod busiest;
 pub(super) mod connections;
+pub(super) mod health;
 pub(super) mod listeners;
 pub(super) mod listing;
 pub(super) mod load;
@@ -52,7 +53,7 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
             serde_json::to_vec(&busiest::local_subscriber_counts(node, of).await.ok()?)
         }
         Survey::Scan(request) => serde_json::to_vec(&scan::local_page(node, request).await.ok()?),
-        Survey::Health(of) => serde_json::to_vec(&services::local_health(node, of).await.ok()?),
+        Survey::Health(of) => serde_json::to_vec(&health::local_health(node, of).await.ok()?),
         Survey::Listeners(key) => {
             serde_json::to_vec(&listeners::local_listeners(node, key).await.ok()?)
         }

@@ -2,6 +2,7 @@
 
 mod clients;
 mod console;
+mod console_lists;
 mod data;
 mod discovery;
 mod health;

@@ -62,6 +62,10 @@ const commands = {
     await page.context().setOffline(command.value);
   },
 
+  async badGateway(command) {
+    await (command.value ? page.route('**', route => route.fulfill({ status: 502, body: 'Bad Gateway' })) : page.unroute('**'));
+  },
+
   async forget() {
     await page.context().clearCookies();
   },

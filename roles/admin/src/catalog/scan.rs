@@ -4,12 +4,14 @@
 //! so rebalancing loses no service and repeats none.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use rollcall_core::cluster::slots::Slot;
 use rollcall_core::gateway::Refusal;
 use rollcall_core::limits;
 use rollcall_core::meta::overrides::{EffectiveInstance, effective_instances, listed_instances};
 use rollcall_core::model::names::{DataInfoId, NodeId};
+use rollcall_core::model::publisher::Publisher;
 use rollcall_core::protocol::nacos::tools::instance_id;
 use rollcall_core::protocol::nacos::{Instance, ServiceSettings};
 use rollcall_core::query::PageCursor;
@@ -187,6 +189,37 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F
         let reduced = (self.reduce)(&id, listed(self.context, instances)).await?;
         Ok((id, reduced))
     }
+}
+
+/// Reads a service from the node that owns it, in pages, because it is too large for one message.
+pub(crate) async fn remote_publishers(
+    node: &dyn AdminNode,
+    service: &DataInfoId,
+) -> Result<Vec<Arc<Publisher>>, Refusal> {
+    let moving = || unavailable("the service is moving to another node");
+    let (slot, row) = node.slot_of(service).ok_or_else(moving)?;
+    let (mut publishers, mut next) = (Vec::new(), Some((0, PageCursor::Start)));
+    while let Some(start) = next {
+        let request = PageRequest {
+            filter: ScanFilter {
+                instance_id: Some(service.instance_id().to_owned()),
+                data_id: Some(service.data_id().to_owned()),
+            },
+            has_publishers: true,
+            slots: Some(BTreeSet::from([slot])),
+            start,
+        };
+        let page = ask(node, row.owner, Page(request)).await;
+        let page = page.map_err(|_| silent(node, row.owner))?;
+        if !page.lost.is_empty() {
+            return Err(moving());
+        }
+        let rows = page.rows.into_iter().filter(|(id, _)| id == service);
+        // Bounded by the size limit of a list.
+        publishers.extend(rows.filter_map(|(_, publisher)| publisher));
+        next = page.next;
+    }
+    Ok(publishers)
 }
 
 fn silent(node: &dyn AdminNode, peer: NodeId) -> Refusal {

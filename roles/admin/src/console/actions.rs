@@ -5,10 +5,11 @@ use std::net::IpAddr;
 
 use hyper::StatusCode;
 use maud::{Markup, html};
+use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::{ApiError, ChangeResult, ChangedService};
 use rollcall_io::http::HttpResponse;
 
-use super::{PageContext, RenderedPage, figures, message_page, parts, redirect};
+use super::{PageContext, RenderedPage, figures, instances, message_page, parts, redirect};
 use crate::endpoint::ConsoleAction;
 use crate::peer_query::ConnectionFilter;
 use crate::survey::connections::local_connections;
@@ -120,7 +121,10 @@ async fn connected(context: &PageContext<'_>, ip: IpAddr, app: &str) -> u64 {
 }
 
 /// Converts the outcome of an admin change into a redirect or an error page, unless it is a page.
-pub(crate) fn result_page(outcome: Result<HttpResponse, ApiError>) -> HttpResponse {
+pub(crate) fn result_page(
+    outcome: Result<HttpResponse, ApiError>,
+    params: &Params,
+) -> HttpResponse {
     let response = match outcome {
         Ok(page) if page.extensions().get::<RenderedPage>().is_some() => return page,
         Ok(response) => response,
@@ -136,7 +140,9 @@ pub(crate) fn result_page(outcome: Result<HttpResponse, ApiError>) -> HttpRespon
             redirect(&format!("/console/operators?met={affected}"))
         }
         None => match response.extensions().get() {
-            Some(ChangedService(id)) => redirect(&format!("{}&done=true", parts::service_link(id))),
+            Some(ChangedService(id)) => {
+                redirect(&format!("{}&done=true", instances::list_link(id, params)))
+            }
             None => redirect("/console/operators?met=0"),
         },
     }

@@ -13,6 +13,7 @@ use rollcall_core::limits;
 use rollcall_core::meta::config::{ConfigEntry, ConfigKey};
 use rollcall_io::http::HttpResponse;
 
+use super::namespaces::Namespace;
 use super::{PageContext, figures, link, parts, redirect};
 use crate::api::ApiCall;
 use crate::configs;
@@ -67,25 +68,18 @@ async fn list(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     };
     let meta_state = context.node.meta();
     let store = meta_state.configs();
-    let namespaces = store.namespaces().take(limits::CONSOLE_REGISTRATIONS_MAX);
-    let mut namespaces: Vec<_> = namespaces.collect();
-    if !search.namespace.is_empty() && namespaces.iter().all(|it| it.0 != search.namespace) {
-        namespaces.push((search.namespace, store.count_in(search.namespace)));
-    }
+    let namespaces = store
+        .namespaces()
+        .map(|(id, count)| (id, Some(count as u64)));
     Ok(html! {
-        h1 { (TITLE) }
+        h1 { (TITLE) " " span.soft { (figures::count(store.len() as u64)) } }
         @if context.value("done").is_some() { (parts::done_notice(0)) }
         @if context.configs.has_any(Permission::ReadConfig) { p.controls {
             a href=(console_path::CONFIG_HISTORY) { "Recent changes" }
             a href=(link(console_path::CONFIG_HISTORY, &[("named", search.named), ("deleted", "true")])) { "Deleted entries" }
         } }
         form.search role="search" {
-            label { span { "Namespace" } select name="namespace" {
-                option value="" { "All (" (figures::count(store.len() as u64)) ")" }
-                @for (name, count) in namespaces {
-                    option value=(name) selected[name == search.namespace] { (name) " (" (figures::count(count as u64)) ")" }
-                }
-            } }
+            (Namespace::OfConfig.field(context, search.namespace, namespaces))
             label { span { "Group" } input name="group" value=(search.group); }
             label { span { "Name contains" } input type="search" name="named" value=(search.named); }
             button { "Search" }
@@ -112,7 +106,7 @@ fn row(context: &PageContext<'_>, entry: &ConfigEntry) -> Markup {
     html! { tr {
         th scope="row" { a href=(entry_link(console_path::CONFIG, key)) { (key.data_id()) } }
         td { (key.group()) }
-        td { (key.namespace()) }
+        td { (Namespace::OfConfig.show(context, key.namespace())) }
         td { (entry.kind()) }
         td.number { (figures::bytes(entry.content().len() as u64)) }
         td.soft { (figures::ago(context.now_ms, entry.modified_ms())) }
@@ -135,8 +129,17 @@ async fn show(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         context.configs.may_read(&key),
         context.configs.may_write(&key),
     );
+    let namespace = Namespace::OfConfig.name(context, key.namespace());
     let facts = [
-        ("Namespace", key.namespace()),
+        ("Namespace", &*namespace),
+        (
+            "Namespace id",
+            if namespace == key.namespace() {
+                ""
+            } else {
+                key.namespace()
+            },
+        ),
         ("Group", key.group()),
         ("Type", entry.kind()),
         ("Application", entry.app()),
@@ -192,7 +195,7 @@ fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let has_history = context.node.meta().is_upgraded();
     Ok(html! { section.ask {
         h1 { "Delete entry?" }
-        p.subject { b { (key.data_id()) } span.soft { " in group " (key.group()) " of namespace " (key.namespace()) } }
+        p.subject { b { (key.data_id()) } span.soft { " in group " (key.group()) " of namespace " (Namespace::OfConfig.show(context, key.namespace())) } }
         p { "Listeners are notified at once. " @if has_history {
             "You can restore the entry as long as the history keeps it."
         } @else { "The history has not begun, so you may be unable to undo this." } }
@@ -213,11 +216,11 @@ fn heading(title: &str) -> Markup {
 }
 
 /// The heading of a page that belongs to an entry.
-fn entry_heading(key: &ConfigKey, title: &str) -> Markup {
+fn entry_heading(context: &PageContext<'_>, key: &ConfigKey, title: &str) -> Markup {
     html! {
         p.path {
             a href=(console_path::CONFIGS) { (TITLE) }
-            span.soft { " / " (key.namespace()) " / " (key.group()) " / " }
+            span.soft { " / " (Namespace::OfConfig.show(context, key.namespace())) " / " (key.group()) " / " }
             a href=(entry_link(console_path::CONFIG, key)) { (key.data_id()) }
         }
         h1.name { (title) }

@@ -1,25 +1,34 @@
 //! The instances of a service as consumers see them, and the pages that change their overrides.
 
+mod table;
+
 use maud::{Markup, html};
+use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::limits;
 use rollcall_core::meta::MetaState;
-use rollcall_core::meta::overrides::EffectiveInstance;
+use rollcall_core::meta::overrides::{EffectiveInstance, Override};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 
-use super::{PageContext, figures, link, parts};
+use super::paging::List;
+use super::{PageContext, link, parts};
 use crate::api::instances as api;
 use crate::endpoint::console_path::{INSTANCE, LIFT, OFFLINE};
 use crate::overrides::instances_of;
 
-/// The number of metadata entries in a row of the table.
-const METADATA_ENTRIES_MAX: usize = 8;
+pub(super) use table::section;
+
+const INSTANCES: List = List::new("instances", "offset");
+const METADATA: List = List::new("metadata", "metadataOffset");
+const OVERRIDES: List = List::new("overrides", "overridesOffset");
+/// The parameter that selects instances by their state.
+const STATE: &str = "state";
 /// The number of characters shown of a metadata key or value.
 const METADATA_CHARS_MAX: usize = 100;
 
 /// An instance, as the links and forms of the console name it.
 struct Target<'a> {
+    context: &'a PageContext<'a>,
     service: &'a DataInfoId,
     address: &'a InstanceAddress,
 }
@@ -32,7 +41,10 @@ impl Target<'_> {
             ("group", self.service.group()),
             ("address", &self.address.to_string()),
         ];
-        link(path, &given)
+        link(
+            path,
+            &[&given[..], &list_position(self.context.params)].concat(),
+        )
     }
 
     /// A button that sends one field of the override.
@@ -58,65 +70,25 @@ impl Target<'_> {
     fn heading(&self) -> Markup {
         html! { p.subject {
             b { (self.address) } " of "
-            a href=(parts::service_link(self.service)) { (parts::name(self.service.data_id())) }
-            (parts::scope_badges(self.service))
+            a href=(list_link(self.service, self.context.params)) { (parts::name(self.service.data_id())) }
+            (parts::scope_badges(self.context, self.service))
         } }
     }
 }
 
-fn is_serving(it: &EffectiveInstance) -> bool {
-    it.instance.enabled && it.instance.healthy
+/// The filter and page of the list of instances. They pass through a change, which returns to them.
+fn list_position(params: &Params) -> [(&str, &str); 3] {
+    [INSTANCES.name, STATE, INSTANCES.offset]
+        .map(|name| (name, params.value(name).unwrap_or_default()))
 }
 
-/// The section of a service's page that lists its instances.
-pub(super) async fn section(context: &PageContext<'_>, service: &DataInfoId) -> Markup {
-    let mut instances = match instances_of(context.node, service, None).await {
-        Ok(instances) => instances,
-        Err(refusal) => return html! { p.notice { "The instances cannot be shown: " (refusal) } },
-    };
-    let (count, healthy) = (
-        instances.len(),
-        instances.iter().filter(|it| is_serving(it)).count(),
-    );
-    // A list that is cut short keeps the instances that need attention.
-    instances.sort_by_key(|it| is_serving(it) && !it.is_overridden);
-    instances.truncate(limits::CONSOLE_REGISTRATIONS_MAX);
-    instances.sort_by(|one, other| one.address.cmp(&other.address));
-    html! { @if count > 0 { section #instances {
-        h2 { "Instances " span.soft { (figures::count(healthy as u64)) " of " (figures::count(count as u64)) " healthy and online" } }
-        div.wide { table {
-            thead { tr {
-                th scope="col" { "Address" } th scope="col" { "Health" } th scope="col" { "State" }
-                th.number scope="col" { "Weight" } th scope="col" { "Metadata" }
-                @if context.user.may_operate { th scope="col" { span.unseen { "Actions" } } }
-            } }
-            tbody { @for instance in &instances { (row(context, service, instance)) } }
-        } }
-        @if count > instances.len() { p.soft { "Showing " (instances.len()) ", with those that are offline, unhealthy or overridden." } }
-        @if !context.user.may_operate { (parts::read_only_notice(context)) }
-    } } }
-}
-
-fn row(context: &PageContext<'_>, service: &DataInfoId, it: &EffectiveInstance) -> Markup {
-    let target = Target {
-        service,
-        address: &it.address,
-    };
-    let metadata = &it.instance.metadata;
-    html! { tr {
-        th scope="row" { (it.address) }
-        td { (health_badge(it)) }
-        td { (state_badges(it)) }
-        td.number data-before="weight" { (it.instance.weight) }
-        td.metadata {
-            @for (key, value) in metadata.iter().take(METADATA_ENTRIES_MAX) { span.pair { (shortened(key)) "=" (shortened(value)) } " " }
-            @if metadata.len() > METADATA_ENTRIES_MAX { span.soft { "and " (metadata.len() - METADATA_ENTRIES_MAX) " more" } }
-        }
-        @if context.user.may_operate { td.actions {
-            (target.state_action(it.instance.enabled)) " "
-            a href=(target.link(INSTANCE)) { "Edit…" span.unseen { " " (it.address) } }
-        } }
-    } }
+/// The URL of a service's page at that position.
+pub(super) fn list_link(service: &DataInfoId, params: &Params) -> String {
+    let id = service.to_string();
+    link(
+        "/console/service",
+        &[&[("id", &*id)][..], &list_position(params)].concat(),
+    )
 }
 
 fn health_badge(it: &EffectiveInstance) -> Markup {
@@ -145,7 +117,11 @@ pub(super) fn offline_page(context: &PageContext<'_>) -> Result<Markup, ApiError
         &api::service(context.params)?,
         &api::address(context.params)?,
     );
-    let target = Target { service, address };
+    let target = Target {
+        context,
+        service,
+        address,
+    };
     Ok(html! { section.ask {
         h1 { "Take instance offline?" }
         (target.heading())
@@ -155,7 +131,7 @@ pub(super) fn offline_page(context: &PageContext<'_>) -> Result<Markup, ApiError
                 input type="hidden" name="enabled" value="false";
                 label.check { input type="checkbox" name="pinned" value="true"; "Pin: keep it offline even after it deregisters" }
                 button.grave { "Take offline" }
-                a.button.quiet href=(parts::service_link(service)) { "Cancel" }
+                a.button.quiet href=(list_link(service, context.params)) { "Cancel" }
             }
         } @else { (parts::read_only_notice(context)) }
     } })
@@ -167,7 +143,11 @@ pub(super) async fn edit_page(context: &PageContext<'_>) -> Result<Markup, ApiEr
         &api::service(context.params)?,
         &api::address(context.params)?,
     );
-    let target = Target { service, address };
+    let target = Target {
+        context,
+        service,
+        address,
+    };
     let instances = instances_of(context.node, service, Some(address)).await?;
     Ok(html! {
         h1 { "Edit instance" }
@@ -175,12 +155,12 @@ pub(super) async fn edit_page(context: &PageContext<'_>) -> Result<Markup, ApiEr
         @match instances.first() {
             None => { p.none { "No instance is registered at this address." } }
             Some(_) if !context.user.may_operate => { (parts::read_only_notice(context)) }
-            Some(instance) => { (edit_forms(&target, instance)) }
+            Some(instance) => { (edit_forms(&target, instance)?) }
         }
     })
 }
 
-fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Markup {
+fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Result<Markup, ApiError> {
     let state = html! { div.controls {
         span { (health_badge(it)) " " (state_badges(it)) }
         (target.state_action(it.instance.enabled))
@@ -194,39 +174,50 @@ fn edit_forms(target: &Target<'_>, it: &EffectiveInstance) -> Markup {
         button { "Set weight" }
     } };
     let metadata = &it.instance.metadata;
-    let entries = html! {
-        @if metadata.is_empty() { p.none { "None." } } @else { div.wide { table {
+    let text = |(key, value): &(_, _)| format!("{key}={value}");
+    let table = METADATA.show(target.context, metadata.iter().collect(), text, |shown| {
+        html! { div.wide { table {
             thead { tr { th scope="col" { "Key" } th scope="col" { "Value" } th scope="col" { span.unseen { "Actions" } } } }
-            tbody { @for (key, value) in metadata.iter().take(limits::CONSOLE_REGISTRATIONS_MAX) { tr {
+            tbody { @for (key, value) in shown { tr {
                 th scope="row" { (shortened(key)) }
                 td.metadata { (shortened(value)) }
                 td.actions { (target.button("Remove", "remove", key)) }
             } } }
         } } }
+    })?;
+    let entries = html! {
+        (table)
         form.search method="post" action=(target.link(INSTANCE)) {
             label { span { "Key" } input name="key" required; }
             label { span { "Value" } input name="value"; }
             button { "Set metadata" }
         }
     };
-    html! {
+    Ok(html! {
         (parts::pane("State", None, &state))
         (parts::pane("Share of calls", None, &weight))
         (parts::pane("Metadata", Some(metadata.len()), &entries))
-    }
+    })
 }
 
 /// The section of the admin page that lists all overrides, including pinned ones without an instance.
-pub(super) fn overrides_pane(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
+pub(super) fn overrides_pane(
+    context: &PageContext<'_>,
+    meta_state: &MetaState,
+) -> Result<Markup, ApiError> {
     let all = api::sorted_overrides(meta_state);
-    let content = html! {
-        @if all.is_empty() { p.none { "None." } } @else { div.wide { table {
+    let count = all.len();
+    let text = |(service, address, _): &(DataInfoId, InstanceAddress, Override)| {
+        format!("{service} {address}")
+    };
+    let content = OVERRIDES.show(context, all, text, |shown| {
+        html! { div.wide { table {
             thead { tr {
                 th scope="col" { "Service" } th scope="col" { "Address" } th scope="col" { "Override" }
                 @if context.user.may_operate { th scope="col" { span.unseen { "Actions" } } }
             } }
-            tbody { @for (service, address, stored) in all.iter().take(limits::CONSOLE_REGISTRATIONS_MAX) { tr {
-                th scope="row" { a href=(parts::service_link(service)) { (parts::name(service.data_id())) } (parts::scope_badges(service)) }
+            tbody { @for (service, address, stored) in shown { tr {
+                th scope="row" { a href=(parts::service_link(service)) { (parts::name(service.data_id())) } (parts::scope_badges(context, service)) }
                 td { (address) }
                 td.metadata { @for entry in stored.entries() { div {
                     @if let Some(is_enabled) = entry.edits.enabled { span.badge.lacking[!is_enabled] { (if is_enabled { "online" } else { "offline" }) } " " }
@@ -235,10 +226,9 @@ pub(super) fn overrides_pane(context: &PageContext<'_>, meta_state: &MetaState) 
                     @if entry.is_pinned { span.badge.plain { "pinned" } " " }
                     span.soft { "by " (entry.author) }
                 } } }
-                @if context.user.may_operate { td.actions { (Target { service, address }.lift_button()) } }
+                @if context.user.may_operate { td.actions { (Target { context, service, address }.lift_button()) } }
             } } }
         } } }
-        @if all.len() > limits::CONSOLE_REGISTRATIONS_MAX { p.soft { "Showing the first " (limits::CONSOLE_REGISTRATIONS_MAX) "." } }
-    };
-    parts::pane("Instance overrides", Some(all.len()), &content)
+    })?;
+    Ok(parts::pane("Instance overrides", Some(count), &content))
 }

@@ -1,54 +1,119 @@
-// Refreshes the live part of a visible page.
+// Checks that the node of a visible page is reachable, and refreshes the page's live part.
 'use strict';
 
-const live = document.getElementById('live');
-const state = document.getElementById('state');
+const PROBE_INTERVAL_SECONDS = 3;
+const PROBE_TIMEOUT_MS = 4000;
+// A page waits for other nodes, so it may be slow although this one is reachable.
+const REFRESH_SLOW_MS = 8000;
+const REFRESH_TIMEOUT_MS = 45000;
 
-// Whether a refresh would destroy the text selection or the keyboard focus.
-function busy() {
+const [live, state, outage] = ['live', 'state', 'outage'].map(id => document.getElementById(id));
+const intervalMs = (live?.dataset.every ?? PROBE_INTERVAL_SECONDS) * 1000;
+const pageTitle = document.title;
+let updated = new Date();
+
+// A screen reader announces every assignment.
+function setText(element, text) {
+  if (element.textContent !== text) {
+    element.textContent = text;
+  }
+}
+
+function showOutage(verdict, reason) {
+  live?.querySelector('.health')?.remove();
+  setText(outage.firstChild, verdict);
+  setText(outage.lastChild, `${reason}. This page shows the state of ${updated.toLocaleString()}. Retrying…`);
+  outage.hidden = false;
+  document.title = `${verdict} · ${pageTitle}`;
+  setText(state, 'disconnected');
+  state.className = 'lost';
+}
+
+function showConnected(text) {
+  outage.hidden = true;
+  outage.childNodes.forEach(line => setText(line, ''));
+  document.title = pageTitle;
+  setText(state, text);
+  state.className = text;
+}
+
+function isEdited(field) {
+  const initial = field.options ? field.querySelector('[selected]')?.value ?? '' : field.defaultValue;
+  return field.value !== initial;
+}
+
+// Whether a refresh would destroy the text selection, the keyboard focus or a filter that is not yet sent.
+function isBusy() {
   const selection = document.getSelection();
   const selects = selection && !selection.isCollapsed && live.contains(selection.anchorNode);
-  return selects || (live.contains(document.activeElement) && document.activeElement !== live);
+  return selects || live.contains(document.activeElement) || [...live.querySelectorAll('input, select')].some(isEdited);
+}
+
+function request(url, timeoutMs) {
+  return fetch(url, { cache: 'no-store', signal: AbortSignal.timeout(timeoutMs) });
+}
+
+function unexpected(response) {
+  return new Error(`${location.host} returned HTTP ${response.status} instead of the console`);
+}
+
+// The node serves its icon without credentials, and under overload.
+async function probe() {
+  const response = await request('/console/icon.svg', PROBE_TIMEOUT_MS);
+  if (!(await response.text()).startsWith('<svg')) {
+    throw unexpected(response);
+  }
+}
+
+function update(next) {
+  if (!isBusy()) {
+    live.replaceChildren(...next.childNodes);
+    updated = new Date();
+    showConnected('live');
+    return;
+  }
+  // The verdict is never paused.
+  const [shown, current] = [live, next].map(part => part.querySelector('.health'));
+  if (current && shown?.className !== current.className) {
+    shown?.remove();
+    live.prepend(current);
+  }
+  showConnected('paused');
 }
 
 async function refresh() {
-  const answer = await fetch(location.href, { cache: 'no-store' });
-  if (answer.redirected) {
+  const response = await request(location.href, REFRESH_TIMEOUT_MS);
+  const page = new DOMParser().parseFromString(await response.text(), 'text/html');
+  if (!page.querySelector('header #state')) {
+    throw unexpected(response);
+  }
+  if (response.redirected) {
     location.reload();
-    return false;
-  }
-  if (!answer.ok) {
-    throw new Error(answer.statusText);
-  }
-  const page = new DOMParser().parseFromString(await answer.text(), 'text/html');
-  const next = page.getElementById('live');
-  if (busy()) {
-    return false;
-  }
-  live.replaceChildren(...next.childNodes);
-  return true;
-}
-
-function say(text, name) {
-  if (state.textContent !== text) {
-    state.textContent = text;
-    state.className = name;
+  } else if (response.ok) {
+    update(page.getElementById('live'));
+  } else {
+    showOutage('Page out of date', `The request failed: ${page.querySelector('main p').textContent}`);
   }
 }
 
-async function look() {
+async function check() {
+  const slow = setTimeout(showOutage, REFRESH_SLOW_MS, 'Node not responding', `${location.host} has not sent the page yet`);
+  try {
+    await probe();
+    await (live ? refresh() : showConnected(''));
+  } catch (error) {
+    const failure = error.name === 'TypeError' ? 'failed' : 'timed out';
+    showOutage('Node unreachable', error.name === 'Error' ? error.message : `The connection to ${location.host} ${failure}`);
+  }
+  clearTimeout(slow);
+}
+
+async function poll() {
   if (!document.hidden) {
-    try {
-      say((await refresh()) ? 'live' : 'paused', 'live');
-    } catch {
-      say('disconnected', 'lost');
-    }
+    await check();
   }
-  setTimeout(look, live.dataset.every * 1000);
+  setTimeout(poll, intervalMs);
 }
 
-if (live) {
-  say('live', 'live');
-  setTimeout(look, live.dataset.every * 1000);
-  document.addEventListener('visibilitychange', () => say(document.hidden ? 'paused' : 'live', 'live'));
-}
+showConnected(live ? 'live' : '');
+setTimeout(poll, intervalMs);

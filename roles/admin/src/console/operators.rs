@@ -1,8 +1,10 @@
 //! The admin page: the current operator settings and the recent changes made through this node.
 
+use std::net::IpAddr;
+
 use maud::{Markup, html};
+use rollcall_base::http::reply::ApiError;
 use rollcall_core::auth::{ANONYMOUS, AccessKey, AdminRole};
-use rollcall_core::limits;
 use rollcall_core::meta::centers::Center;
 use rollcall_core::meta::cluster_settings::is_record;
 use rollcall_core::meta::overrides::is_override_id;
@@ -11,6 +13,7 @@ use rollcall_core::meta::state::{Quota, is_reserved};
 use rollcall_core::meta::{Blacklist, MetaState, Switch};
 use rollcall_core::model::names::DataInfoId;
 
+use super::paging::List;
 use super::parts::pane;
 use super::{PageContext, figures, instances, link, parts};
 use crate::auth::audit::recent_changes;
@@ -18,25 +21,29 @@ use crate::endpoint::ConsoleAction;
 
 /// The number of characters shown of a stored value.
 const VALUE_CHARS_MAX: usize = 2_000;
+const DISABLED: List = List::new("disabled", "disabledOffset");
+const PUBLISHERS: List = List::new("publishers", "publishersOffset");
+const SUBSCRIBERS: List = List::new("subscribers", "subscribersOffset");
+const VALUES: List = List::new("values", "valuesOffset");
 
 /// `/console/operators`.
-pub(crate) fn page(context: &PageContext<'_>) -> Markup {
+pub(crate) fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let meta_state = context.node.meta();
     let affected = context
         .value("met")
         .and_then(|affected| affected.parse().ok());
-    html! {
+    Ok(html! {
         h1 { "Admin" }
         @if let Some(affected) = affected { (parts::done_notice(affected)) }
         (pane("Switches", None, &switches(context, &meta_state)))
-        (instances::overrides_pane(context, &meta_state))
-        (disabled_clients(context, &meta_state))
-        (blacklist(meta_state.blacklist()))
+        (instances::overrides_pane(context, &meta_state)?)
+        (disabled_clients(context, &meta_state)?)
+        (blacklist(context, meta_state.blacklist())?)
         (keys(context, &meta_state))
         (centers(context, &meta_state))
-        (provided(&meta_state))
+        (provided(context, &meta_state)?)
         (pane("Recent changes", None, &changes(context)))
-    }
+    })
 }
 
 fn switches(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
@@ -75,20 +82,21 @@ fn switches(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
     }
 }
 
-fn disabled_clients(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
+fn disabled_clients(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, ApiError> {
     let whole = meta_state.clients_off().map(|off| ("", off));
     let apps = meta_state.apps_off().map(|(app, off)| (&**app, off));
     let all: Vec<_> = whole.chain(apps).collect();
-    let visible = &all[..all.len().min(limits::CONSOLE_REGISTRATIONS_MAX)];
+    let count = all.len();
+    let text = |(app, off): &(&str, &OffSince)| format!("{} {app}", off.client.ip);
     let content = html! {
-        @if all.is_empty() { p.none { "None." } } @else { (disabled_table(context, visible)) }
+        (DISABLED.show(context, all, text, |shown| disabled_table(context, shown))?)
         @if context.user.may_operate { form.search action=(ConsoleAction::DisableClients.path()) {
             label { span { "Address" } input name="ips" required placeholder="10.0.0.7"; }
             label { span { "Application (optional)" } input name="app"; }
             button { "Disable…" }
         } } @else { (parts::read_only_notice(context)) }
     };
-    pane("Disabled clients", Some(all.len()), &content)
+    Ok(pane("Disabled clients", Some(count), &content))
 }
 
 fn disabled_table(context: &PageContext<'_>, visible: &[(&str, &OffSince)]) -> Markup {
@@ -113,16 +121,18 @@ fn disabled_table(context: &PageContext<'_>, visible: &[(&str, &OffSince)]) -> M
     } } }
 }
 
-fn blacklist(blacklist: &Blacklist) -> Markup {
+fn blacklist(context: &PageContext<'_>, blacklist: &Blacklist) -> Result<Markup, ApiError> {
     let sides = [
-        ("Publisher blacklist", &blacklist.publishers),
-        ("Subscriber blacklist", &blacklist.subscribers),
+        ("Publisher blacklist", PUBLISHERS, &blacklist.publishers),
+        ("Subscriber blacklist", SUBSCRIBERS, &blacklist.subscribers),
     ];
-    let sides = sides.iter().filter(|(_, addresses)| !addresses.is_empty());
-    html! { @for (title, addresses) in sides {
-        @let visible = addresses.iter().take(limits::CONSOLE_REGISTRATIONS_MAX);
-        (pane(title, Some(addresses.len()), &html! { p { @for address in visible { code { (address) } " " } } }))
-    } }
+    let render =
+        |shown: &[&IpAddr]| html! { p { @for address in shown { code { (address) } " " } } };
+    Ok(
+        html! { @for (title, list, addresses) in sides { @if !addresses.is_empty() {
+            (pane(title, Some(addresses.len()), &list.show(context, addresses.iter().collect(), ToString::to_string, render)?))
+        } } },
+    )
 }
 
 fn keys(context: &PageContext<'_>, meta_state: &MetaState) -> Markup {
@@ -171,22 +181,23 @@ fn is_shown_elsewhere(id: &DataInfoId) -> bool {
     AccessKey::is_key_id(id) || Center::is_center_id(id) || is_override_id(id) || is_reserved(id)
 }
 
-fn provided(meta_state: &MetaState) -> Markup {
+fn provided(context: &PageContext<'_>, meta_state: &MetaState) -> Result<Markup, ApiError> {
     let values = meta_state.all_provided();
     let values = values.filter_map(|(id, provided)| Some((id, provided.value.as_deref()?)));
     let mut values: Vec<_> = values
         .filter(|(id, _)| !is_shown_elsewhere(id) && !is_record(id))
         .collect();
     values.sort_by_key(|(id, _)| Quota::of(id) != Quota::Data);
-    let content = html! {
-        @if values.is_empty() { p.none { "None." } }
-        @for (id, value) in values.iter().take(limits::CONSOLE_REGISTRATIONS_MAX) { details {
-            summary { (id.data_id()) (parts::scope_badges(id)) span.soft { " " (figures::bytes(value.len() as u64)) } }
-            pre { (value.chars().take(VALUE_CHARS_MAX).collect::<String>()) }
-        } }
-        @if values.len() > limits::CONSOLE_REGISTRATIONS_MAX { p.soft { "Showing the first " (limits::CONSOLE_REGISTRATIONS_MAX) "." } }
-    };
-    pane("Persistent data", Some(values.len()), &content)
+    let count = values.len();
+    let text = |(id, _): &(&DataInfoId, &str)| id.to_string();
+    let content = VALUES.show(context, values, text, |shown| {
+        html! { @for (id, value) in shown { details {
+            @let start: String = value.chars().take(VALUE_CHARS_MAX).collect();
+            summary { (id.data_id()) (parts::scope_badges(context, id)) span.soft { " " (figures::bytes(value.len() as u64)) } }
+            pre { (start) @if start.len() < value.len() { span.soft { "… and " (figures::bytes((value.len() - start.len()) as u64)) " more" } } }
+        } } }
+    })?;
+    Ok(pane("Persistent data", Some(count), &content))
 }
 
 fn changes(context: &PageContext<'_>) -> Markup {
@@ -200,5 +211,6 @@ fn changes(context: &PageContext<'_>) -> Markup {
                 @for warning in &change.warnings { p.notice { "Warning: " (warning) } }
             }
         } } }
+        (parts::older_events_notice(changes.len()))
     } }
 }

@@ -11,6 +11,7 @@ use rollcall_core::stats::{Histogram, Stats};
 use super::cluster;
 use super::history::{LoadSample, sum};
 use super::{PageContext, figures, parts, plot};
+use crate::endpoint::console_path;
 use crate::faults::{self, HealthInputs};
 use crate::gather::{member_counts, stats};
 use crate::node::{ClusterFacts, NodeFacts, NodePhase};
@@ -47,7 +48,7 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
         (parts::live(3, html! {
             (health(context, &facts, cluster.as_ref(), &silent))
             (warnings(&facts.warnings))
-            @if let Some(stats) = &stats { (tiles(stats, &counts)) }
+            @if let Some(stats) = &stats { (tiles(context, stats, &counts)) }
             (plot::recent_load(&context.history.borrow(), now.as_ref()))
             @if let Some(cluster) = &cluster { (cluster::show(context, cluster, &counts, &silent)) }
             @if let Some(stats) = &stats { (latency(stats)) }
@@ -105,7 +106,7 @@ fn warnings(warnings: &[String]) -> Markup {
 }
 
 /// The totals of the cluster, summed over the nodes that responded.
-fn tiles(stats: &Stats, nodes: &BTreeMap<NodeId, CoreCounts>) -> Markup {
+fn tiles(context: &PageContext<'_>, stats: &Stats, nodes: &BTreeMap<NodeId, CoreCounts>) -> Markup {
     let local = CoreCounts {
         connections: stats.connections,
         publishers: stats.publishers,
@@ -123,6 +124,11 @@ fn tiles(stats: &Stats, nodes: &BTreeMap<NodeId, CoreCounts>) -> Markup {
             "Services on this node",
             stats.datums,
             Some("/console/services"),
+        ),
+        (
+            "Config entries",
+            context.node.meta().configs().len() as u64,
+            Some(console_path::CONFIGS),
         ),
     ];
     html! { dl.tiles { @for (name, count, page) in tiles { div {
@@ -171,5 +177,6 @@ fn events(context: &PageContext<'_>) -> Markup {
             span.when { (figures::ago(context.now_ms, event.at_ms)) }
             span { (event.description) }
         } } }
+        (parts::older_events_notice(history.events.len()))
     } }
 }

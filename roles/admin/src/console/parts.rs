@@ -1,8 +1,10 @@
 //! Page fragments that several pages share.
 
 use maud::{Markup, html};
+use rollcall_core::limits;
 use rollcall_core::model::names::{DataInfoId, Name};
 
+use super::namespaces::Namespace;
 use super::{PageContext, figures, link};
 
 /// Content that the script refreshes every `every_seconds` while the page is visible.
@@ -33,12 +35,12 @@ pub(crate) fn name(data_id: &str) -> Markup {
     }
 }
 
-/// Badges for the group and tenant, unless they are the defaults.
-pub(crate) fn scope_badges(id: &DataInfoId) -> Markup {
+/// Badges for the group and namespace, unless they are the defaults.
+pub(crate) fn scope_badges(context: &PageContext<'_>, id: &DataInfoId) -> Markup {
     let usual = DataInfoId::new("", "", "");
     html! { span.belongs {
         @if id.group() != usual.group() { " " span.badge title="group" { (id.group()) } }
-        @if id.instance_id() != usual.instance_id() { " " span.badge title="namespace" { (id.instance_id()) } }
+        @if id.instance_id() != usual.instance_id() { " " span.badge { (Namespace::OfService.show(context, id.instance_id())) } }
     } }
 }
 
@@ -50,6 +52,11 @@ pub(crate) fn unresponsive_notice(nodes: &[Name]) -> Markup {
             nodes => format!("{} did not respond in time.", nodes.join(", ")),
         }) }
     } }
+}
+
+/// A note below a list of `count` recent events, if the list is full.
+pub(crate) fn older_events_notice(count: usize) -> Markup {
+    html! { @if count >= limits::CONSOLE_EVENTS_MAX { p.soft { "Showing the latest " (count) ". See the log for older ones." } } }
 }
 
 /// Links to the first and the next page.

@@ -7,6 +7,8 @@ use rollcall_base::http::time::utc;
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 
+use super::namespaces::Namespace;
+use super::paging::List;
 use super::{PageContext, figures, instances, link, parts, services, timeline};
 use crate::peer_query::Survey;
 use crate::peers::peer_queries;
@@ -17,7 +19,7 @@ peer_queries! {
     Detail(of: DataInfoId) -> json(ServiceDetail) = Console(Survey::Service(of));
 }
 
-/// `/console/service?id=`.
+/// `/console/service?id=&instances=&state=&offset=`.
 pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let id = data_info_id("id", context.value("id").ok_or(ApiError::missing("id"))?)?;
     let survey = Detail(id.clone());
@@ -33,11 +35,10 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
     }
     whole.consumers.truncate(limits::CONSOLE_REGISTRATIONS_MAX);
     let history = timeline::recent(context, &id).await;
-    let instances = instances::section(context, &id).await;
+    let instances = instances::section(context, &id).await?;
     Ok(html! {
-        p.path { a href="/console/services" { "Services" } " /" }
+        p.path { a href="/console/services" { "Services" } span.soft { " / " (Namespace::OfService.show(context, id.instance_id())) " / " (id.group()) } }
         h1.name { (parts::name(id.data_id())) }
-        (parts::scope_badges(&id))
         @if context.value("done").is_some() { (parts::done_notice(0)) }
         (parts::live(2, html! {
             (parts::unresponsive_notice(&results.unresponsive))
@@ -49,8 +50,8 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
             }
             (instances)
             (history)
-            (registrants(context, &PUBLISHERS, &whole.listed, whole.publishers, None))
-            (registrants(context, &SUBSCRIBERS, &whole.consumers, whole.subscribers, Some(whole.version)))
+            (registrants(context, &PUBLISHERS, &whole.listed, whole.publishers, None)?)
+            (registrants(context, &SUBSCRIBERS, &whole.consumers, whole.subscribers, Some(whole.version))?)
         }))
     })
 }
@@ -69,12 +70,14 @@ fn holder_names(context: &PageContext<'_>, id: &DataInfoId) -> Option<String> {
 /// The layout of the publisher or subscriber table: its title and first two columns.
 struct RegistrantTable {
     title: &'static str,
+    list: List,
     columns: [&'static str; 2],
     cells: fn(&Registrant) -> [Markup; 2],
 }
 
 const PUBLISHERS: RegistrantTable = RegistrantTable {
     title: "Publishers",
+    list: List::new("publishers", "publishersOffset"),
     columns: ["Published data", "Application"],
     cells: |registrant| {
         let strings = html! {
@@ -90,6 +93,7 @@ const PUBLISHERS: RegistrantTable = RegistrantTable {
 
 const SUBSCRIBERS: RegistrantTable = RegistrantTable {
     title: "Subscribers",
+    list: List::new("subscribers", "subscribersOffset"),
     columns: ["Application", "Scope"],
     cells: |registrant| {
         let scope_name = match registrant.says.first().map(String::as_str) {
@@ -118,9 +122,11 @@ fn registrants(
     visible: &[Registrant],
     count: u64,
     version: Option<i64>,
-) -> Markup {
-    html! { section {
+) -> Result<Markup, ApiError> {
+    let (shown, links) = side.list.page(context, visible)?;
+    Ok(html! { section id=(side.list.name) {
         h2 { (side.title) " " span.soft { (figures::count(count)) } }
+        @if count > visible.len() as u64 { p.soft { "Showing the first " (visible.len()) ". " code { "rollcall show" } " lists all." } }
         @if visible.is_empty() { p.none { "None." } } @else {
             div.wide { table {
                 thead { tr {
@@ -128,11 +134,11 @@ fn registrants(
                     th scope="col" { "Zone" } th scope="col" { "Connection" } th scope="col" { "Registered" }
                     @if version.is_some() { th scope="col" { "Acknowledged" } }
                 } }
-                tbody { @for registrant in visible { (row(context, side, registrant, version)) } }
+                tbody { @for registrant in shown { (row(context, side, registrant, version)) } }
             } }
         }
-        @if count > visible.len() as u64 { p.soft { "Showing the first " (visible.len()) "." } }
-    } }
+        (links)
+    } })
 }
 
 fn row(

@@ -7,6 +7,7 @@ use rollcall_base::http::time::utc;
 use rollcall_core::history::{Change, HistoryEntry, HistoryFilter};
 use rollcall_core::model::names::DataInfoId;
 
+use super::namespaces::Namespace;
 use super::{PageContext, figures, link, parts};
 use crate::history::{self, node_name};
 
@@ -25,7 +26,7 @@ const FIELDS: [(&str, &str, &str); 5] = [
     ("since", "Since", "2h"),
     ("until", "Until (UTC)", "2026-03-01 03:15"),
 ];
-/// The parameters that the form keeps without showing them.
+/// The parameters that the form shows only if they are set.
 const SCOPE: [&str; 2] = ["group", "instanceId"];
 
 /// `/console/history`, with the parameters of `/api/history`.
@@ -45,9 +46,8 @@ pub(super) async fn page(context: &PageContext<'_>) -> Markup {
             @for (name, label, placeholder) in FIELDS {
                 label { span { (label) } input name=(name) value=(value(name)) placeholder=(placeholder); }
             }
-            @for name in SCOPE.into_iter().filter(|name| !value(name).is_empty()) {
-                label { span { (if name == "group" { "Group" } else { "Namespace" }) } input name=(name) value=(value(name)); }
-            }
+            @if let Some(group) = context.value("group") { label { span { "Group" } input name="group" value=(group); } }
+            @if let Some(id) = context.value("instanceId") { (Namespace::OfService.field(context, id, [(id, None)])) }
             button { "Search" }
         }
         (results)
@@ -102,7 +102,11 @@ async fn results(context: &PageContext<'_>, filter: HistoryFilter, is_page: bool
                 tbody { @for entry in entries.iter().rev() { (row(context, entry, is_page)) } }
             } }
         }
+        @if !is_page && history.page.is_truncated { p.soft { "Showing the latest " (entries.len()) "." } }
         @if let Some(oldest) = oldest {
+            @if entries.iter().all(|it| it.at_ms == oldest.at_ms) {
+                p.notice { "This millisecond may have more changes than a page holds. Search by service or address to see them." }
+            }
             nav.pages aria-label="Pagination" { a rel="next" href=(older_link(context, oldest, entries)) { "Older changes" } }
         }
     }
@@ -135,7 +139,7 @@ fn row(context: &PageContext<'_>, entry: &HistoryEntry, shows_service: bool) -> 
         } }
         @if shows_service { td {
             a href=(parts::service_link(&entry.service)) { (parts::name(entry.service.data_id())) }
-            (parts::scope_badges(&entry.service))
+            (parts::scope_badges(context, &entry.service))
         } }
         td class=(class) { (entry.change.as_str()) }
         td title=[entry.client.map(|it| format!("client {it}"))] { (entry.address) }

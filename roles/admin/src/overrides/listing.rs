@@ -62,7 +62,7 @@ pub(super) async fn occupancy(
 }
 
 /// The publishers of a service. With an address, the result has at least those of that instance.
-pub(super) async fn publishers(
+pub(crate) async fn publishers(
     node: &dyn AdminNode,
     service: &DataInfoId,
     address: Option<&InstanceAddress>,

@@ -12,6 +12,7 @@ use rollcall_core::protocol::nacos::tools;
 use serde::{Deserialize, Serialize};
 
 use super::address::AddressSearch;
+use super::health::{self, HealthFilter, cluster_health};
 use super::scan::{ClusterScan, ResultBudget, ScanRow};
 use super::services::{ServiceSummary, of_older_node};
 use crate::node::{AdminNode, QueryError};
@@ -33,15 +34,17 @@ pub(crate) struct ServiceSearch {
     pub group: String,
     /// An address that a provider has published, or from which it registered.
     pub(crate) address: String,
+    pub(crate) health: Option<HealthFilter>,
     pub(crate) order: ServiceOrder,
     pub(crate) is_reversed: bool,
 }
 
-/// Names ascend, and numbers and times descend.
+/// Names and health ascend, and numbers and times descend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ServiceOrder {
     #[default]
     Name,
+    Health,
     Publishers,
     Subscribers,
     Changed,
@@ -52,6 +55,7 @@ impl ServiceOrder {
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Name => "name",
+            Self::Health => "health",
             Self::Publishers => "publishers",
             Self::Subscribers => "subscribers",
             Self::Changed => "changed",
@@ -61,6 +65,7 @@ impl ServiceOrder {
     fn parse(text: &str) -> Result<Self, ApiError> {
         let all = [
             Self::Name,
+            Self::Health,
             Self::Publishers,
             Self::Subscribers,
             Self::Changed,
@@ -68,12 +73,17 @@ impl ServiceOrder {
         let found = all.into_iter().find(|it| it.as_str() == text);
         found.ok_or_else(|| ApiError::Parameter {
             name: "sort",
-            why: format!("must be name, publishers, subscribers or changed, not {text:?}"),
+            why: format!("must be name, health, publishers, subscribers or changed, not {text:?}"),
         })
     }
 }
 
 impl ServiceSearch {
+    /// Whether the search counts the instances of every service.
+    pub(crate) fn needs_health(&self) -> bool {
+        self.health.is_some() || self.order == ServiceOrder::Health
+    }
+
     pub(crate) fn from_params(params: &Params) -> Result<Self, ApiError> {
         let text = |name| params.value(name).unwrap_or_default().to_owned();
         let order = params.value("sort").map(ServiceOrder::parse).transpose()?;
@@ -83,6 +93,10 @@ impl ServiceSearch {
             instance_id: text("instanceId"),
             group: text("group"),
             address: text("address"),
+            health: params
+                .value("health")
+                .map(HealthFilter::parse)
+                .transpose()?,
             order: order.unwrap_or_default(),
             is_reversed: params.boolean("reverse")?.unwrap_or(false),
         })
@@ -97,6 +111,7 @@ impl ServiceSearch {
 }
 
 /// A service that has publishers or subscribers.
+#[derive(Clone)]
 pub(crate) struct FoundService {
     pub(crate) id: DataInfoId,
     pub(crate) summary: ServiceSummary,
@@ -172,6 +187,18 @@ impl<'a> ServiceListing<'a> {
             if number % 10_000 == 9_999 {
                 node.yield_now().await;
             }
+        }
+        if search.needs_health() {
+            count_instances(node, &mut listing.services, &mut listing.silent).await?;
+        }
+        if let Some(filter) = search.health {
+            listing.services.retain(|it| filter.matches(&it.summary));
+        }
+        let totals = &mut listing.totals;
+        for FoundService { summary, .. } in &listing.services {
+            totals.services += 1;
+            totals.publishers = totals.publishers.saturating_add(summary.publishers);
+            totals.subscribers = totals.subscribers.saturating_add(summary.clients);
         }
         listing.sort(search);
         Ok(listing)
@@ -278,10 +305,6 @@ impl<'a> ServiceListing<'a> {
         *self.namespaces.entry(id.instance_id().into()).or_default() += 1;
         *self.groups.entry(id.group().into()).or_default() += 1;
         if search.has_scope(id) {
-            let totals = &mut self.totals;
-            totals.services += 1;
-            totals.publishers = totals.publishers.saturating_add(summary.publishers);
-            totals.subscribers = totals.subscribers.saturating_add(summary.clients);
             self.services.push(service);
         }
     }
@@ -291,6 +314,7 @@ impl<'a> ServiceListing<'a> {
         let services = &mut self.services;
         match search.order {
             ServiceOrder::Name => {}
+            ServiceOrder::Health => services.sort_by_cached_key(|it| health::rank(&it.summary)),
             ServiceOrder::Publishers => services.sort_by_key(|it| Reverse(it.summary.publishers)),
             ServiceOrder::Subscribers => services.sort_by_key(|it| Reverse(it.summary.clients)),
             ServiceOrder::Changed => services.sort_by_key(|it| Reverse(it.summary.version)),
@@ -299,6 +323,20 @@ impl<'a> ServiceListing<'a> {
             services.reverse();
         }
     }
+}
+
+/// Fills in the health of services.
+pub(crate) async fn count_instances(
+    node: &dyn AdminNode,
+    services: &mut [FoundService],
+    silent: &mut Vec<NodeRecord>,
+) -> Result<(), QueryError> {
+    let ids: Vec<_> = services.iter().map(|it| it.id.clone()).collect();
+    let counts = cluster_health(node, &ids, silent).await?;
+    for (service, counts) in services.iter_mut().zip(counts) {
+        service.summary.health = counts.or(service.summary.health);
+    }
+    Ok(())
 }
 
 /// Services by [`key`].

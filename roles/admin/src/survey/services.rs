@@ -10,15 +10,11 @@ use rollcall_core::query::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{FirstRows, ServicesQuery, survey_cluster};
-use crate::gather::{deadline, find_datum, for_each};
+use super::{FirstRows, ServicesQuery};
+use crate::gather::{deadline, for_each};
 use crate::node::{AdminNode, QueryError};
-use crate::peer_query::{ServiceFilter, Survey};
-use crate::peers::{ask, peer_queries};
-
-peer_queries! {
-    Health(of: Vec<DataInfoId>) -> json(Vec<ServiceSummary>) = Console(Survey::Health(of));
-}
+use crate::peer_query::ServiceFilter;
+use crate::peers::ask;
 
 /// A row of the service list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +35,27 @@ pub(crate) struct HealthCounts {
     pub(crate) healthy: u64,
 }
 
+impl HealthCounts {
+    /// Whether the service has instances, and all are healthy.
+    pub(crate) fn is_whole(self) -> bool {
+        self.healthy >= self.instances.max(1)
+    }
+
+    pub(super) fn add(&mut self, node: &dyn AdminNode, row: &SharedPublisher) {
+        for it in effective_instances(&node.meta(), &row.data_info_id, &row.publisher) {
+            self.instances += 1;
+            self.healthy += u64::from(it.instance.healthy && it.instance.enabled);
+        }
+    }
+}
+
 impl ServiceSummary {
+    /// `None` if the instances were not counted, or if no published value is an address.
+    pub(crate) fn known_health(&self) -> Option<HealthCounts> {
+        let counted = self.health.filter(|it| it.instances > 0);
+        counted.or((self.publishers == 0).then(HealthCounts::default))
+    }
+
     /// Merges another node's row. The newest replica gives the publisher count, and subscribers are
     /// summed, because each is on one node.
     pub(crate) fn add(&mut self, other: Self) {
@@ -105,7 +121,7 @@ pub(crate) async fn local_services(
     Ok(rows)
 }
 
-/// The services of a node that does not know [`Survey::Scan`]. `None` if they are too many, or if it
+/// The services of a node that does not know `Survey::Scan`. `None` if they are too many, or if it
 /// does not respond.
 pub(super) async fn of_older_node(
     node: &dyn AdminNode,
@@ -127,39 +143,7 @@ pub(super) async fn of_older_node(
     None
 }
 
-/// The instance counts of some services, each from the node with its newest list.
-pub(crate) async fn cluster_health(
-    node: &dyn AdminNode,
-    services: &[DataInfoId],
-) -> Vec<Option<HealthCounts>> {
-    let survey = Health(services.to_vec());
-    let results = survey_cluster(node, survey, local_health(node, services)).await;
-    let mut merged = vec![ServiceSummary::default(); services.len()];
-    for (_, summaries) in results.by_node {
-        let pairs = merged.iter_mut().zip(summaries);
-        pairs.for_each(|(merged, summary)| merged.add(summary));
-    }
-    merged.into_iter().map(|summary| summary.health).collect()
-}
-
-/// The version and instance counts of each service, as far as this node stores it.
-pub(super) async fn local_health(
-    node: &dyn AdminNode,
-    services: &[DataInfoId],
-) -> Result<Vec<ServiceSummary>, QueryError> {
-    let (until, mut summaries) = (deadline(node), Vec::new());
-    for id in services.iter().take(limits::CONSOLE_ROWS_MAX) {
-        let mut summary = ServiceSummary::default();
-        if let Some(datum) = find_datum(node, id).await? {
-            summary.version = datum.version;
-            summary.health = Some(count_health(node, until, id).await?);
-        }
-        summaries.push(summary);
-    }
-    Ok(summaries)
-}
-
-async fn count_health(
+pub(super) async fn count_health(
     node: &dyn AdminNode,
     until: Instant,
     id: &DataInfoId,
@@ -170,11 +154,7 @@ async fn count_health(
         after,
     };
     for_each(node, until, query, async |row: SharedPublisher| {
-        let meta = node.meta();
-        for it in effective_instances(&meta, id, &row.publisher) {
-            counts.instances += 1;
-            counts.healthy += u64::from(it.instance.healthy && it.instance.enabled);
-        }
+        counts.add(node, &row);
         Ok(())
     })
     .await?;

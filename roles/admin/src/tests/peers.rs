@@ -26,7 +26,7 @@ fn console_totals_saturate_when_a_peer_reports_the_largest_count() {
         json!({ "rows": { id: { "publishers": 0, "version": 0, "clients": u64::MAX } } });
 
     // A peer that cannot answer the scan is asked as an earlier release.
-    let page = with_peer(&[Value::Null, services]).get("/console/services");
+    let page = with_peer(&[Value::Null, services, json!([])]).get("/console/services");
     assert!(page.body.contains(MAX) && !page.body.contains("Incomplete"));
     for (path, answer) in [
         ("/console/connections", connected.clone()),

@@ -15,13 +15,15 @@ use rollcall_core::meta::config::{ConfigCondition, ConfigEntry, ConfigKey, DEFAU
 use rollcall_io::http::{HttpRequest, HttpResponse};
 
 use super::comparison::compare;
-use super::{PROTOCOL, TITLE, content, entry_link, heading, permission_notice, textarea};
+use super::{
+    PROTOCOL, TITLE, content, entry_heading, entry_link, heading, permission_notice, textarea,
+};
 use crate::api::ApiCall;
 use crate::auth::audit::with_detail;
 use crate::configs::record::{self, DEFAULT_GROUP, KINDS};
 use crate::configs::{self, ConfigEdit};
 use crate::console::{
-    PageContext, SIGN_IN, account_menu, figures, html_response, layout, redirect,
+    PageContext, SIGN_IN, account_menu, figures, html_response, layout, namespaces, redirect,
 };
 use crate::endpoint::console_path;
 
@@ -118,7 +120,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
             group: DEFAULT_GROUP,
             ..Draft::default()
         };
-        return Ok(form(&draft, &html! {}));
+        return Ok(form(context, &draft, &html! {}));
     }
     let key = configs::key_in(context.params)?;
     let entry = configs::find(context.node, &key).ok();
@@ -143,7 +145,7 @@ pub(super) fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
             "This entry has control characters that a browser would change. Use " code { "rollcall config set" } "."
         } })
     } else {
-        Ok(form(&draft, &html! {}))
+        Ok(form(context, &draft, &html! {}))
     }
 }
 
@@ -268,25 +270,33 @@ fn respond(
     });
     html_response(
         status,
-        layout(TITLE, console_path::CONFIGS, &who, &form(draft, review)),
+        layout(
+            TITLE,
+            console_path::CONFIGS,
+            &who,
+            &form(context, draft, review),
+        ),
     )
 }
 
-fn form(draft: &Draft<'_>, review: &Markup) -> Markup {
+fn form(context: &PageContext<'_>, draft: &Draft<'_>, review: &Markup) -> Markup {
     let is_new = draft.md5.is_empty();
-    let back = draft.key().ok().filter(|_| !is_new);
-    let back = back.map(|key| entry_link(console_path::CONFIG, &key));
+    let key = draft.key().ok().filter(|_| !is_new);
+    let back = key
+        .as_ref()
+        .map(|key| entry_link(console_path::CONFIG, key));
     let kinds = KINDS.map(|(kind, _)| kind);
     let is_listed = kinds.contains(&draft.kind) || is_new && draft.kind.is_empty();
     html! {
-        (heading(if is_new { "New entry" } else { "Edit entry" }))
+        @if let Some(key) = &key { (entry_heading(context, key, "Edit entry")) } @else { (heading("New entry")) }
         p.notice #restored hidden { "Your unpublished draft is restored." button.quiet type="button" { "Discard draft" } }
         form.editor method="post" action={ (console_path::CONFIG_REVIEW) "#review" } autocomplete="off" {
             input type="hidden" name="md5" value=(draft.md5);
+            @if is_new { datalist #namespaces { (namespaces::suggestions(context)) } }
             div.fields {
                 label { span { "Name (dataId)" } input name="dataId" value=(draft.data_id) required readonly[!is_new]; }
                 label { span { "Group" } input name="group" value=(draft.group) required readonly[!is_new]; }
-                label { span { "Namespace" } input name="namespace" value=(draft.namespace) required readonly[!is_new]; }
+                label { span { "Namespace id" } input name="namespace" list="namespaces" value=(draft.namespace) required readonly[!is_new]; }
                 label { span { "Type" } select name="type" {
                     @if is_new { option value="" { "From the name" } }
                     @if !is_listed {

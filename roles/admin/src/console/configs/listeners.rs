@@ -43,5 +43,7 @@ pub(super) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> 
             } }
         }
     };
-    Ok(html! { (entry_heading(&key, "Listeners")) (parts::live(REFRESH_SECONDS, content)) })
+    Ok(
+        html! { (entry_heading(context, &key, "Listeners")) (parts::live(REFRESH_SECONDS, content)) },
+    )
 }

@@ -16,6 +16,7 @@ use crate::api::ApiCall;
 use crate::configs;
 use crate::configs::rollback::Rollback;
 use crate::configs::versions::{self, VersionSearch};
+use crate::console::namespaces::Namespace;
 use crate::console::{PageContext, figures, link, parts, redirect};
 use crate::endpoint::console_path::{CONFIG, CONFIG_HISTORY, CONFIG_ROLLBACK, CONFIG_VERSION};
 use crate::node::AdminNode;
@@ -45,7 +46,7 @@ pub(super) async fn latest(context: &PageContext<'_>, key: &ConfigKey) -> Option
 pub(super) async fn list_page(context: &PageContext<'_>) -> Result<Markup, ApiError> {
     let search = VersionSearch::from_params(context.params)?;
     let title = match &search.key {
-        Some(key) => entry_heading(key, "Versions"),
+        Some(key) => entry_heading(context, key, "Versions"),
         None => heading("Recent changes"),
     };
     if search.check(context.configs).is_err() {
@@ -62,10 +63,13 @@ pub(super) async fn list_page(context: &PageContext<'_>) -> Result<Markup, ApiEr
             &[&filters[..], &[("below", below)]].concat(),
         )
     };
+    let settings = context.node.meta();
+    let stored = settings.configs().namespaces().map(|(id, _)| id);
+    let changed = found.versions.iter().map(|it| it.key.namespace());
     Ok(html! {
         (title)
         @if search.key.is_none() { form.search role="search" {
-            label { span { "Namespace" } input name="namespace" value=(search.names.namespace); }
+            (Namespace::OfConfig.field(context, search.names.namespace, stored.chain(changed).map(|id| (id, None))))
             label { span { "Name contains" } input type="search" name="named" value=(search.names.named); }
             label { span { "Changes" } select name="deleted" {
                 option value="" { "All" }
@@ -99,7 +103,7 @@ fn table(
             tr {
                 th scope="row" { a href=(version_link(CONFIG_VERSION, key, version.id)) { span.unseen { "Show version " } (version.id) } }
                 @if shows_names { td.entry {
-                    span.soft { (key.namespace()) "/" (key.group()) "/" } a href=(entry_link(CONFIG, key)) { (key.data_id()) }
+                    span.soft { (Namespace::OfConfig.show(context, key.namespace())) "/" (key.group()) "/" } a href=(entry_link(CONFIG, key)) { (key.data_id()) }
                 } }
                 td.went[version.after.is_none()] { (versions::action(version)) }
                 td title=(utc(version.at_ms)) { (figures::ago(context.now_ms, version.at_ms)) }
@@ -127,7 +131,7 @@ pub(super) async fn version_page(context: &PageContext<'_>) -> Result<Markup, Ap
     let key = configs::key_in(context.params)?;
     if !context.configs.may_read(&key) {
         return Ok(
-            html! { (entry_heading(&key, "Version")) (permission_notice(context, Permission::ReadConfig)) },
+            html! { (entry_heading(context, &key, "Version")) (permission_notice(context, Permission::ReadConfig)) },
         );
     }
     let id = versions::id_in(context.params, "version")?;
@@ -142,7 +146,7 @@ pub(super) async fn version_page(context: &PageContext<'_>) -> Result<Markup, Ap
         ("Through", &version.author.protocol),
     ]);
     Ok(html! {
-        (entry_heading(&key, &format!("Version {}", version.id)))
+        (entry_heading(context, &key, &format!("Version {}", version.id)))
         (facts)
         @if context.configs.may_write(&key) { p.buttons {
             @if version.after.is_some() { a.button href=(rollback_link(&key, version.id, false)) { "Roll back to this version…" } }
@@ -162,7 +166,7 @@ pub(super) async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup
     let key = &rollback.key;
     if !context.configs.may_read(key) {
         return Ok(
-            html! { (entry_heading(key, "Roll back")) (permission_notice(context, Permission::ReadConfig)) },
+            html! { (entry_heading(context, key, "Roll back")) (permission_notice(context, Permission::ReadConfig)) },
         );
     }
     let target = rollback.target(context.node, context.configs).await?;
@@ -173,7 +177,7 @@ pub(super) async fn confirm_rollback(context: &PageContext<'_>) -> Result<Markup
     });
     let comparison = compare(current, Some(Arc::clone(&target.entry))).await;
     Ok(html! {
-        (entry_heading(key, &format!("Roll back to {target}?")))
+        (entry_heading(context, key, &format!("Roll back to {target}?")))
         p { "These changes are published as a new version, and listeners are notified at once." }
         (comparison.markup)
         @if context.configs.may_write(key) {

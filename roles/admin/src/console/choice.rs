@@ -1,0 +1,29 @@
+//! A field of a search form that selects one value, or all.
+
+use maud::{Markup, html};
+
+use super::figures;
+
+/// With more options than this, the field takes a text.
+const OPTIONS_MAX: usize = 2_000;
+
+/// One option.
+pub(super) struct Choice<'a> {
+    pub(super) value: &'a str,
+    pub(super) label: String,
+    /// The number of rows that it selects, if known.
+    pub(super) count: Option<u64>,
+}
+
+pub(super) fn choice(label: &str, name: &str, selected: &str, choices: &[Choice<'_>]) -> Markup {
+    html! { label {
+        span { (label) }
+        @if choices.len() > OPTIONS_MAX { input name=(name) value=(selected); } @else { select name=(name) {
+            option value="" { "All" }
+            @if !selected.is_empty() && choices.iter().all(|it| it.value != selected) { option value=(selected) selected { (selected) } }
+            @for it in choices { option value=(it.value) selected[it.value == selected] {
+                (it.label) @if let Some(count) = it.count { " (" (figures::count(count)) ")" }
+            } }
+        } }
+    } }
+}

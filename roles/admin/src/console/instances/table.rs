@@ -1,0 +1,177 @@
+//! The section of a service's page that filters its instances and lists them by address.
+
+use std::net::IpAddr;
+
+use maud::{Markup, html};
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::gateway::RefusalKind;
+use rollcall_core::limits;
+use rollcall_core::meta::overrides::{EffectiveInstance, effective_instances};
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::instance_text::InstanceAddress;
+use rollcall_core::query::contains_ignoring_case;
+
+use super::{INSTANCES, STATE, Target, health_badge, shortened, state_badges};
+use crate::console::{PageContext, figures, parts};
+use crate::endpoint::console_path::INSTANCE;
+use crate::survey::scan::ResultBudget;
+use crate::{catalog, overrides};
+
+/// The number of metadata entries in a row.
+const METADATA_ENTRIES_MAX: usize = 8;
+
+type Predicate = fn(&EffectiveInstance) -> bool;
+
+/// The values of the parameter `state`, with their labels.
+const STATES: [(&str, &str, Predicate); 5] = [
+    ("", "All", |_| true),
+    ("serving", "Serving", is_serving),
+    ("unhealthy", "Unhealthy", |it| !it.instance.healthy),
+    ("offline", "Offline", |it| !it.instance.enabled),
+    ("overridden", "Overridden", |it| it.is_overridden),
+];
+
+fn is_serving(it: &EffectiveInstance) -> bool {
+    it.instance.enabled && it.instance.healthy
+}
+
+/// What is kept of a matching instance. Its metadata can be much larger.
+struct Row {
+    address: InstanceAddress,
+    is_enabled: bool,
+    cells: Markup,
+}
+
+#[derive(Default)]
+struct FoundInstances {
+    total: u64,
+    serving: u64,
+    /// How many of those that match the text are in each of [`STATES`].
+    by_state: [u64; STATES.len()],
+    rows: Vec<Row>,
+}
+
+pub(crate) async fn section(
+    context: &PageContext<'_>,
+    service: &DataInfoId,
+) -> Result<Markup, ApiError> {
+    let state = context.value(STATE).unwrap_or_default();
+    let selected = STATES.iter().find(|it| it.0 == state);
+    let (_, _, has_state) = selected.ok_or_else(|| ApiError::Parameter {
+        name: STATE,
+        why: "must be serving, unhealthy, offline or overridden".to_owned(),
+    })?;
+    let found = match find(context, service, *has_state).await {
+        Ok(found) => found,
+        Err(error) => return Ok(html! { p.notice { "The instances cannot be shown: " (error) } }),
+    };
+    let (shown, links) = INSTANCES.page(context, &found.rows)?;
+    Ok(html! { @if found.total > 0 { section #instances {
+        h2 { "Instances " span.soft { (figures::count(found.serving)) " of " (figures::count(found.total)) " healthy and online" } }
+        div.filters {
+            (INSTANCES.form(context, "Address, application or metadata"))
+            nav.tabs aria-label="State" { @for ((value, label, _), count) in STATES.iter().zip(found.by_state) {
+                a href=(INSTANCES.link(context, &[(STATE, value)])) aria-current=[(*value == state).then_some("true")] {
+                    (label) " " b { (figures::count(count)) }
+                }
+            } }
+        }
+        @if shown.is_empty() { p.none { "No instance matches." } } @else { div.wide { table {
+            thead { tr {
+                th scope="col" { "Address" } th scope="col" { "Health" } th scope="col" { "State" }
+                th.number scope="col" { "Weight" } th scope="col" { "Metadata" }
+                @if context.user.may_operate { th scope="col" { span.unseen { "Actions" } } }
+            } }
+            tbody { @for Row { address, is_enabled, cells } in shown { tr {
+                @let target = Target { context, service, address };
+                th scope="row" { (address) }
+                (cells)
+                @if context.user.may_operate { td.actions {
+                    (target.state_action(*is_enabled)) " "
+                    a href=(target.link(INSTANCE)) { "Edit…" span.unseen { " " (address) } }
+                } }
+            } } }
+        } } }
+        (links)
+        @if !context.user.may_operate { (parts::read_only_notice(context)) }
+    } } })
+}
+
+async fn find(
+    context: &PageContext<'_>,
+    service: &DataInfoId,
+    has_state: Predicate,
+) -> Result<FoundInstances, ApiError> {
+    let node = context.node;
+    let publishers = match overrides::publishers(node, service, None).await {
+        Err(refusal) if refusal.kind == RefusalKind::TooLarge => {
+            catalog::remote_publishers(node, service).await?
+        }
+        publishers => publishers?,
+    };
+    let text = context.value(INSTANCES.name).unwrap_or_default();
+    let words: Vec<_> = text.split_whitespace().collect();
+    let (mut found, mut budget) = (FoundInstances::default(), ResultBudget::new(node));
+    for slice in publishers.chunks(limits::QUERY_ROWS_MAX) {
+        node.yield_now().await;
+        let settings = node.meta();
+        for it in slice
+            .iter()
+            .flat_map(|it| effective_instances(&settings, service, it))
+        {
+            found.total += 1;
+            found.serving += u64::from(is_serving(&it));
+            if !words.iter().all(|word| matches(&it, word)) {
+                continue;
+            }
+            for (count, (_, _, has_state)) in found.by_state.iter_mut().zip(STATES) {
+                *count += u64::from(has_state(&it));
+            }
+            if has_state(&it) {
+                let cells = cells(&it);
+                budget.add(cells.0.len())?;
+                found.rows.push(Row {
+                    address: it.address,
+                    is_enabled: it.instance.enabled,
+                    cells,
+                });
+            }
+        }
+    }
+    found
+        .rows
+        .sort_by(|one, other| one.address.cmp(&other.address));
+    Ok(found)
+}
+
+/// A whole IP address matches only that host, so that `10.0.0.1` does not select `10.0.0.10`.
+fn matches(it: &EffectiveInstance, word: &str) -> bool {
+    if word.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() {
+        return InstanceAddress::new(word, it.address.port()).as_ref() == Some(&it.address);
+    }
+    let contains = |text: &str| contains_ignoring_case(text, word);
+    let names = [
+        &*it.address.to_string(),
+        &it.app,
+        &it.zone,
+        &it.instance.cluster,
+    ]
+    .map(contains);
+    let mut metadata = it.instance.metadata.iter();
+    names.contains(&true)
+        || InstanceAddress::of_text(word).as_ref() == Some(&it.address)
+        || metadata.any(|(key, value)| contains(&format!("{key}={value}")))
+}
+
+fn cells(it: &EffectiveInstance) -> Markup {
+    let metadata = &it.instance.metadata;
+    html! {
+        td { (health_badge(it)) }
+        td { (state_badges(it)) }
+        td.number data-before="weight" { (it.instance.weight) }
+        td.metadata {
+            @for (key, value) in metadata.iter().take(METADATA_ENTRIES_MAX) { span.pair { (shortened(key)) "=" (shortened(value)) } " " }
+            @if metadata.len() > METADATA_ENTRIES_MAX { span.soft { "and " (metadata.len() - METADATA_ENTRIES_MAX) " more" } }
+        }
+    }
+}

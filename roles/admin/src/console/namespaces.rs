@@ -1,0 +1,90 @@
+//! The display names of namespaces. Links and forms carry their ids.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use rollcall_core::meta::namespaces;
+use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
+use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
+use rollcall_core::protocol::nacos::tools::{instance_id, namespace_name};
+
+use super::PageContext;
+use super::choice::{Choice, choice};
+
+/// How the namespace of a service or a configuration entry is spelled.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Namespace {
+    /// As an instance id.
+    OfService,
+    OfConfig,
+}
+
+impl Namespace {
+    /// The name that a namespace was created with, or else its id.
+    pub(super) fn name(self, context: &PageContext<'_>, id: &str) -> String {
+        let id = match self {
+            // A Bolt client can use this instance id, which is not the default one.
+            Self::OfService if id == PUBLIC_NAMESPACE => return format!("instance id {id}"),
+            Self::OfService => namespace_name(id),
+            Self::OfConfig => id,
+        };
+        let settings = context.node.meta();
+        let stored = settings.value(&namespaces::id(id));
+        let info = stored.and_then(|it| serde_json::from_str::<NamespaceInfo>(it).ok());
+        match info.map(|it| it.name).filter(|it| !it.trim().is_empty()) {
+            Some(name) if name == PUBLIC_NAMESPACE && name != id => format!("{name} · {id}"),
+            name => name.unwrap_or_else(|| id.to_owned()),
+        }
+    }
+
+    /// The name, with the id as its tooltip.
+    pub(super) fn show(self, context: &PageContext<'_>, id: &str) -> Markup {
+        html! { span title={ "namespace " (namespace_name(id)) } { (self.name(context, id)) } }
+    }
+
+    /// A form field that offers the default namespace, the created ones and those in `used`, which
+    /// may have counts.
+    pub(super) fn field<'a>(
+        self,
+        context: &PageContext<'_>,
+        selected: &str,
+        used: impl IntoIterator<Item = (&'a str, Option<u64>)>,
+    ) -> Markup {
+        let (parameter, default) = match self {
+            Self::OfService => ("instanceId", instance_id(PUBLIC_NAMESPACE)),
+            Self::OfConfig => ("namespace", PUBLIC_NAMESPACE),
+        };
+        let settings = context.node.meta();
+        let mut counts: BTreeMap<&str, _> = used.into_iter().collect();
+        let is_alias = selected == PUBLIC_NAMESPACE && !counts.contains_key(selected);
+        let selected = if is_alias { default } else { selected };
+        let created = namespaces::all(&settings).map(|(id, _)| id);
+        for id in created
+            .chain([default, selected])
+            .filter(|id| !id.is_empty())
+        {
+            counts.entry(id).or_default();
+        }
+        let choices = counts.into_iter().map(|(value, count)| Choice {
+            value,
+            label: self.name(context, value),
+            count,
+        });
+        let mut choices: Vec<_> = choices.collect();
+        choices.sort_by_cached_key(|it| (it.value != default, it.label.to_lowercase()));
+        let by_name = choices.chunk_by_mut(|one, other| one.label == other.label);
+        for ambiguous in by_name.filter(|it| it.len() > 1).flatten() {
+            ambiguous.label += &format!(" · {}", ambiguous.value);
+        }
+        choice("Namespace", parameter, selected, &choices)
+    }
+}
+
+/// The options for a text field that takes the id of any namespace.
+pub(super) fn suggestions(context: &PageContext<'_>) -> Markup {
+    let settings = context.node.meta();
+    html! {
+        option value=(PUBLIC_NAMESPACE) {}
+        @for (id, info) in namespaces::all(&settings) { option value=(id) { (info.name) } }
+    }
+}

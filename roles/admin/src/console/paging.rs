@@ -1,0 +1,126 @@
+//! Pages and filters a list. Each list has its own parameters, so a page can hold several.
+
+use maud::{Markup, html};
+use rollcall_base::http::reply::ApiError;
+use rollcall_core::limits::CONSOLE_ROWS_MAX;
+use rollcall_core::query::contains_ignoring_case;
+
+use super::{PageContext, figures, link};
+
+/// The parameters that links and forms repeat. Any other may be a credential or confirm a change.
+const SELECTORS: &[&str] = &[
+    "id",
+    "service",
+    "named",
+    "namespace",
+    "instanceId",
+    "group",
+    "address",
+    "health",
+    "sort",
+    "reverse",
+    "offset",
+    "state",
+    "instances",
+    "metadata",
+    "publishers",
+    "subscribers",
+    "overrides",
+    "disabled",
+    "values",
+];
+
+/// The parameters of one list. Its name must be among [`SELECTORS`].
+#[derive(Clone, Copy)]
+pub(super) struct List {
+    /// The parameter of the filter text. It is also the id of the element that links scroll to.
+    /// Empty for a list that is the whole page.
+    pub(super) name: &'static str,
+    /// The parameter with the number of rows before the page.
+    pub(super) offset: &'static str,
+}
+
+impl List {
+    pub(super) const fn new(name: &'static str, offset: &'static str) -> Self {
+        Self { name, offset }
+    }
+
+    /// The rows of the requested page, and links to the others. Beyond the end is the last page,
+    /// because a list can shrink while it is shown.
+    pub(super) fn page<'r, T>(
+        self,
+        context: &PageContext<'_>,
+        rows: &'r [T],
+    ) -> Result<(&'r [T], Markup), ApiError> {
+        let offset = context
+            .value(self.offset)
+            .map_or(Ok(0), str::parse::<usize>);
+        let offset = offset.map_err(|_| ApiError::Parameter {
+            name: self.offset,
+            why: "must be a number of rows".to_owned(),
+        })?;
+        let last = rows.len().saturating_sub(1) / CONSOLE_ROWS_MAX * CONSOLE_ROWS_MAX;
+        let start = if offset < rows.len() { offset } else { last };
+        let end = rows.len().min(start + CONSOLE_ROWS_MAX);
+        let at = |offset: usize| self.link(context, &[(self.offset, &offset.to_string())]);
+        let [from, to, all] = [start + 1, end, rows.len()].map(|it| figures::count(it as u64));
+        let links = html! { @if end - start < rows.len() { nav.pages aria-label="Pagination" {
+            span.soft { (from) "–" (to) " of " (all) }
+            @if start > 0 {
+                a href=(at(0)) { "First page" }
+                a rel="prev" href=(at(start.saturating_sub(CONSOLE_ROWS_MAX))) { "Previous page" }
+            }
+            @if end < rows.len() { a rel="next" href=(at(end)) { "Next page" } a href=(at(last)) { "Last page" } }
+        } } };
+        Ok((&rows[start..end], links))
+    }
+
+    /// A whole list: a filter on the `text` of its rows if it is long, one page, and the links.
+    pub(super) fn show<T>(
+        self,
+        context: &PageContext<'_>,
+        mut rows: Vec<T>,
+        text: impl Fn(&T) -> String,
+        render: impl Fn(&[T]) -> Markup,
+    ) -> Result<Markup, ApiError> {
+        let filter = context.value(self.name);
+        if let Some(filter) = filter {
+            rows.retain(|row| contains_ignoring_case(&text(row), filter));
+        }
+        let (shown, links) = self.page(context, &rows)?;
+        Ok(html! { div.list id=(self.name) {
+            @if filter.is_some() || shown.len() < rows.len() { (self.form(context, "Contains")) }
+            @if !shown.is_empty() { (render(shown)) }
+            @else { p.none { @if filter.is_some() { "Nothing matches." } @else { "None." } } }
+            (links)
+        } })
+    }
+
+    /// The form for the filter text.
+    pub(super) fn form(self, context: &PageContext<'_>, label: &str) -> Markup {
+        html! { form.search role="search" action={ (context.path()) "#" (self.name) } {
+            @for (name, value) in context.params.pairs().filter(|it| self.is_kept(it.0) && it.0 != self.name) {
+                input type="hidden" name=(name) value=(value);
+            }
+            label { span { (label) } input type="search" name=(self.name) value=[context.value(self.name)]; }
+            button { "Filter" }
+        } }
+    }
+
+    /// A link to the start of the list, with some parameters replaced.
+    pub(super) fn link(self, context: &PageContext<'_>, changes: &[(&str, &str)]) -> String {
+        let mut given: Vec<_> = context
+            .params
+            .pairs()
+            .filter(|it| self.is_kept(it.0))
+            .collect();
+        given.retain(|(name, _)| changes.iter().all(|it| it.0 != *name));
+        given.extend_from_slice(changes);
+        let separator = if self.name.is_empty() { "" } else { "#" };
+        link(context.path(), &given) + separator + self.name
+    }
+
+    fn is_kept(self, name: &str) -> bool {
+        name != self.offset && SELECTORS.contains(&name.trim_end_matches("Offset"))
+    }
+}
