@@ -180,7 +180,9 @@ impl LinkEndpoint {
     /// Applies a completed handshake: observes the peer's stamp, and warns of clock skew.
     pub(super) fn on_handshake(&self, peer: &Peer, from: SocketAddr) {
         Clock::observe_stamp(peer.hello.highest_stamp);
+        // A delayed handshake looks like a clock that is behind. If the peer's really is, the peer warns.
         if let Some(ahead_ms) = peer.clock_ahead_ms
+            && ahead_ms > 0
             && self.allow_log(from, LinkRefusalReason::Clock).is_some()
         {
             let name = &*peer.hello.identity.name;
