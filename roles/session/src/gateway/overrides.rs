@@ -20,12 +20,7 @@ impl Gateway {
         address: InstanceAddress,
         change: OverrideChange,
     ) -> Result<(), Refusal> {
-        match self.authorize(caller, Permission::Publish, service) {
-            Err(refusal) if !(caller.is_operator && refusal.kind == RefusalKind::Denied) => {
-                return Err(refusal);
-            }
-            _ => {}
-        }
+        self.authorize_override(caller, service)?;
         let request = ControlRequest::Override(Box::new(OverrideRequest {
             caller: caller.clone(),
             service: service.clone(),
@@ -38,21 +33,46 @@ impl Gateway {
         }
     }
 
+    /// An operator needs no permission on the service.
+    fn authorize_override(&self, caller: &Caller, service: &DataInfoId) -> Result<(), Refusal> {
+        match self.authorize(caller, Permission::Publish, service) {
+            Err(refusal) if caller.is_operator && refusal.kind == RefusalKind::Denied => Ok(()),
+            result => result.map(drop),
+        }
+    }
+
+    /// The instances of a service, for a caller that may change its overrides.
+    pub(crate) async fn instances_to_override(
+        &self,
+        caller: &Caller,
+        service: &DataInfoId,
+    ) -> Result<Vec<EffectiveInstance>, Refusal> {
+        self.authorize_override(caller, service)?;
+        self.read_instances(caller, service, None).await
+    }
+
     /// The instances of a service, or those at one address, including the disabled ones.
     pub(crate) async fn instances_of(
         &self,
         grant: &Grant,
         address: Option<InstanceAddress>,
     ) -> Result<Vec<EffectiveInstance>, Refusal> {
-        let request = ControlRequest::Instances(grant.service().clone(), address);
-        let response = self.control.read(grant.caller().peer.ip(), request).await?;
+        self.read_instances(grant.caller(), grant.service(), address)
+            .await
+    }
+
+    async fn read_instances(
+        &self,
+        caller: &Caller,
+        service: &DataInfoId,
+        address: Option<InstanceAddress>,
+    ) -> Result<Vec<EffectiveInstance>, Refusal> {
+        let request = ControlRequest::Instances(service.clone(), address);
+        let response = self.control.read(caller.peer.ip(), request).await?;
         let ControlResponse::Instances(instances) = response else {
             return Err(no_response());
         };
-        let is_nacos = matches!(
-            grant.caller().protocol,
-            Protocol::NacosGrpc | Protocol::NacosHttp
-        );
+        let is_nacos = matches!(caller.protocol, Protocol::NacosGrpc | Protocol::NacosHttp);
         let instances = instances?.into_iter();
         Ok(instances
             .filter_map(|it| it.seen_by(self.visibility, is_nacos))

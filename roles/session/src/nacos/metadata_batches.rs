@@ -2,13 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::meta::overrides::OverrideChange;
-use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::protocol::nacos::batch::BatchTarget;
 use rollcall_core::protocol::nacos::metadata::parse_metadata;
+use rollcall_core::protocol::nacos::{Instance, NacosService};
 use serde_json::json;
 
 use super::Nacos;
@@ -23,10 +22,9 @@ impl Nacos {
         request: &FormRequest<'_>,
         new_value: fn(String) -> Option<String>,
     ) -> Result<NacosHttpResult, Refusal> {
-        let (grant, form) = (
-            self.authorize_form(request, Permission::Publish)?,
-            request.form,
-        );
+        let (caller, form) = (request.caller, request.form);
+        let service = &self.id_of(&NacosService::from_form(form)?);
+        let listed = self.gateway.instances_to_override(caller, service).await?;
         let metadata = form.value("metadata");
         let metadata = metadata.ok_or_else(|| malformed("parameter metadata is missing"))?;
         let metadata = parse_metadata(metadata).map_err(malformed)?.into_iter();
@@ -41,20 +39,20 @@ impl Nacos {
             .map(BatchTarget::parse_list)
             .transpose();
         let named: BTreeSet<_> = named.map_err(malformed)?.into_iter().flatten().collect();
-        let listed = self.gateway.instances_of(&grant, None).await?.into_iter();
-        let selected =
-            listed.filter(|it| named.is_empty() || named.contains(&target(&it.instance)));
+        let selected = listed
+            .into_iter()
+            .filter(|it| named.is_empty() || named.contains(&target(&it.instance)));
         let selected: BTreeMap<_, _> = selected
             .map(|it| (it.address, describe(&it.instance)))
             .collect();
-        if selected.len() > limits::HTTP_ADDRESSES_MAX {
+        // The size of the list bounds an operator's batch.
+        if selected.len() > limits::HTTP_ADDRESSES_MAX && !caller.is_operator {
             let (count, limit) = (selected.len(), limits::HTTP_ADDRESSES_MAX);
             let message = format!("a batch of {count} instances: limit is {limit}");
             return Err(Refusal::new(RefusalKind::TooLarge, message));
         }
         let mut updated = Vec::new();
         for (address, description) in selected {
-            let (caller, service) = (request.caller, grant.service());
             match self
                 .gateway
                 .change_override(caller, service, address, change.clone())
