@@ -9,6 +9,7 @@ use super::Cause;
 use crate::limits;
 use crate::model::names::{DataInfoId, NodeId};
 use crate::protocol::instance_text::InstanceAddress;
+use crate::protocol::nacos::instance::InstanceText;
 
 /// What happened to an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -195,7 +196,24 @@ impl AddressFilter {
         port.is_some() && (self.port.is_none() || self.port == port)
     }
 
-    fn matches_client(&self, client: SocketAddr) -> bool {
+    /// False only if no spelling of the address in a published value matches. It allocates nothing.
+    pub(super) fn may_match_value(&self, value: &str) -> bool {
+        let has_host = |text: &str| {
+            clip(text.as_bytes(), self.host.len()).eq_ignore_ascii_case(self.host.as_bytes())
+        };
+        has_host(value)
+            || InstanceText::parse(value).is_some_and(|text| {
+                if !text.host.contains(':') {
+                    return has_host(text.host);
+                }
+                match text.host.parse::<IpAddr>().map(|it| it.to_canonical()) {
+                    Ok(ip) => self.ip.map_or(ip.is_ipv4(), |wanted| wanted == ip),
+                    Err(_) => true,
+                }
+            })
+    }
+
+    pub(super) fn matches_client(&self, client: SocketAddr) -> bool {
         let ip = client.ip().to_canonical();
         if self.is_prefix() {
             return ip.to_string().starts_with(&self.host);

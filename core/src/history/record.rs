@@ -7,9 +7,10 @@
 //! address (16) | value | previous value | service | application
 //! ```
 
+use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 
-use super::entry::clip;
+use super::entry::{AddressFilter, clip};
 use super::{Cause, Change, HistoryEntry};
 use crate::limits;
 use crate::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, NodeId};
@@ -187,11 +188,19 @@ impl<'a> RawRecord<'a> {
         (port != 0).then_some(SocketAddr::new(ip, port))
     }
 
+    /// Whether an entry of this record can match. Decoding every record would take too long in a
+    /// large history.
+    pub(super) fn may_have_address(&self, wanted: &AddressFilter) -> bool {
+        let mut values = [self.value, self.previous].into_iter();
+        values.any(|it| !it.is_empty() && wanted.may_match_value(&text_of(it)))
+            || self.client().is_some_and(|it| wanted.matches_client(it))
+    }
+
     /// The published address, or else the start of the value.
     fn address(&self) -> String {
         address_in(self.value, VALUE_BYTES).unwrap_or_else(|| {
             let is_cut = self.value.len() == VALUE_BYTES;
-            text_of(self.value) + if is_cut { "…" } else { "" }
+            text_of(self.value).into_owned() + if is_cut { "…" } else { "" }
         })
     }
 
@@ -250,11 +259,12 @@ impl<'a> RawRecord<'a> {
 }
 
 /// The text in the start of a Hessian string.
-fn text_of(value: &[u8]) -> String {
+fn text_of(value: &[u8]) -> Cow<'_, str> {
     let ([0..=0x1f, text @ ..] | [b'S' | b's', _, _, text @ ..]) = value else {
-        return String::new();
+        return Cow::default();
     };
-    String::from_utf8_lossy(text).into_owned()
+    // The strict check is several times faster.
+    str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Cow::from)
 }
 
 /// The address in a value that was cut to `bytes_max`, unless the cut may be within it.

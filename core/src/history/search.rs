@@ -46,7 +46,12 @@ impl Search {
     pub fn add_block(&mut self, block: &[u8]) {
         for record in records_in(block) {
             let filter = &self.filter;
-            if !self.is_in_time(record.at_ms()) || !filter.selects_names(record.service, record.app)
+            if !self.is_in_time(record.at_ms())
+                || !filter.selects_names(record.service, record.app)
+                || filter
+                    .address
+                    .as_ref()
+                    .is_some_and(|it| !record.may_have_address(it))
             {
                 continue;
             }

@@ -388,3 +388,29 @@ fn a_lease_that_expires_on_two_nodes_has_a_cause_for_both_removals() {
 
     assert_eq!(taken, [Some(cause), Some(cause), None]);
 }
+
+#[test]
+fn a_search_by_address_decodes_only_the_records_with_a_spelling_of_it() {
+    for (wanted, value) in [
+        ("10.0.0.7", "bolt://10.0.0.7:80?a=b"),
+        ("10.0.0.7:80", "[::ffff:a00:7]:80"),
+        ("10.0.", "[::ffff:10.0.0.7]:80"),
+        ("fe80::1", "a://[FE80::01]:80/b"),
+        ("db.example", "http://DB.Example:80/"),
+    ] {
+        let mut history = TestHistory::new();
+        history.add("s", value);
+        history.change("s", &[value], &["10.9.9.9:80"], Cause::Registered);
+        history.add("s", "10.9.9.9:80?via=10.0.0.7");
+        history.add("s", "[fe80::2]:80");
+        let address = wanted.parse().expect("an address");
+
+        let mut decoded = Vec::new();
+        for block in history.recorder.take_blocks() {
+            let records = super::record::records_in(block.records());
+            decoded.extend(records.map(|it| it.may_have_address(&address)));
+        }
+
+        assert_eq!(decoded, [true, true, false, false], "{wanted}");
+    }
+}

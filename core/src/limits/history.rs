@@ -40,8 +40,10 @@ pub const HISTORY_ROWS_DEFAULT: usize = 1_000;
 pub const HISTORY_ROWS_MAX: usize = 10_000;
 /// The queries that wait for a node's history files. Further ones fail.
 pub const HISTORY_QUERIES_MAX: usize = 16;
-/// How long a node may search its files. It is below the timeout between nodes.
-pub const HISTORY_QUERY_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long a node may search a history of this size: the time that a slow disk needs to read it.
+pub fn history_query_timeout(bytes_max: u64) -> Duration {
+    Duration::from_secs(4 * bytes_max.div_ceil(HISTORY_BYTES_DEFAULT).max(1))
+}
 /// How long a stopping node waits for its history to be written.
 pub const HISTORY_STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The length of the text that describes an override.

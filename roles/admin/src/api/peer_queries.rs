@@ -11,11 +11,20 @@ use serde_json::to_vec;
 use super::session_nodes::{self, ClientServices};
 use super::{data, nacos, nodes, services, session, voter_list};
 use crate::node::AdminNode;
-use crate::peer_query::{AdminPeerQuery, OperatorQuery};
+use crate::peer_query::{AdminPeerQuery, HistoryQuery, OperatorQuery};
 use crate::{catalog, history, overrides, survey};
 
+const TIMEOUT: Duration = Duration::from_secs(5);
+
 /// How long to wait for another node's answer.
-pub const TIMEOUT: Duration = Duration::from_secs(5);
+pub fn timeout(query: &AdminPeerQuery) -> Duration {
+    match query {
+        AdminPeerQuery::History(HistoryQuery::Search(_)) => {
+            TIMEOUT + limits::history_query_timeout(limits::HISTORY_BYTES_MAX)
+        }
+        _ => TIMEOUT,
+    }
+}
 
 /// This node's answer as JSON. Returns `None` if the answer would be incomplete or too large for a
 /// peer link.

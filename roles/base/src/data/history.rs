@@ -9,6 +9,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::time::{Duration, Instant};
 
 use rollcall_core::history::{
     Block, BlockPool, HistoryFilter, HistoryPage, Note, Search, Series, entries_in,
@@ -53,6 +54,7 @@ struct SharedHistory {
     searches: AtomicUsize,
     /// Held by the one search that runs.
     search_lock: Mutex<()>,
+    search_timeout: Duration,
 }
 
 /// A place among the searches that run or wait.
@@ -69,6 +71,7 @@ impl HistoryStore {
             names: Mutex::new([options.standalone.clone()].into()),
             searches: AtomicUsize::new(0),
             search_lock: Mutex::new(()),
+            search_timeout: limits::history_query_timeout(options.bytes_max),
         });
         let of_writer = Arc::clone(&shared);
         let thread = std::thread::Builder::new().name("history".to_owned());
@@ -121,22 +124,23 @@ impl HistoryStore {
         searches.fetch_update(Relaxed, Relaxed, one_more).ok()?;
         let permit = SearchPermit(self.clone());
         let search = rt::on_thread(move || permit.search(filter, is_standalone));
-        rt::timeout(limits::HISTORY_QUERY_TIMEOUT, search).await?
+        rt::timeout(self.shared.search_timeout, search).await??
     }
 }
 
 impl SearchPermit {
-    fn search(self, filter: HistoryFilter, is_standalone: bool) -> HistoryPage {
+    fn search(self, filter: HistoryFilter, is_standalone: bool) -> Option<HistoryPage> {
+        let deadline = Instant::now() + self.0.shared.search_timeout;
         self.0.wait_until_written();
         let shared = &self.0.shared;
         let _alone = shared.search_lock.lock();
-        let mut page = shared.search(filter);
+        let mut page = shared.search(filter, deadline)?;
         let names = shared.names();
         for entry in &mut page.entries {
             entry.node = entry.node.or(is_standalone.then_some(shared.standalone));
             entry.node_name = entry.node.and_then(|node| names.get(&node).cloned());
         }
-        page
+        Some(page)
     }
 }
 
@@ -163,10 +167,14 @@ impl SharedHistory {
         }
     }
 
-    fn search(&self, filter: HistoryFilter) -> HistoryPage {
+    /// Gives up at the deadline, so that a search that nobody awaits does not delay the next ones.
+    fn search(&self, filter: HistoryFilter, deadline: Instant) -> Option<HistoryPage> {
         let mut search = Search::new(filter);
         for series in files::ALL_SERIES {
             for file in files::list(&self.directory, series).iter().rev() {
+                if Instant::now() >= deadline {
+                    return None;
+                }
                 file.read_since(search.since_ms(), |payload| match series {
                     Series::Regular | Series::Busy => search.add_block(payload),
                     Series::Notes => search.add_note(payload),
@@ -175,7 +183,7 @@ impl SharedHistory {
         }
         let mut page = search.finish();
         let Some(times) = page.unattributed_ms() else {
-            return page;
+            return Some(page);
         };
         let mut commands = Vec::new();
         for file in files::list(&self.directory, Series::Notes).iter().rev() {
@@ -190,6 +198,6 @@ impl SharedHistory {
             });
         }
         page.attribute(&commands);
-        page
+        Some(page)
     }
 }

@@ -21,12 +21,14 @@ pub use response::AdminResponse;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The response timeout for requests that change something.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// The queries that scan the whole cluster or the config history, and may take as long as a change.
-const SCAN_PATHS: [&str; 4] = [
+/// The queries that scan the whole cluster or a history, and may take as long as a change.
+const SCAN_PATHS: [&str; 6] = [
     "/api/services?",
     "/api/registrations",
     "/api/clients",
     "/api/config/",
+    "/api/history",
+    "/v1/history/",
 ];
 /// The address prefix that selects TLS.
 pub const HTTPS: &str = "https://";

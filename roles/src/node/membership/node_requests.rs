@@ -83,7 +83,7 @@ impl NodeRequestKind {
         match self {
             Self::Counts | Self::Clients | Self::ConfigShare => COUNT_TIMEOUT,
             Self::ConfigVersions(_) => limits::STATE_REQUEST_TIMEOUT,
-            Self::AdminQuery(_) => peer_queries::TIMEOUT,
+            Self::AdminQuery(query) => peer_queries::timeout(query),
             Self::RunMeta(_) | Self::RemoveVoter(_) => META_CHANGE_TIMEOUT,
             Self::Forwarded(_) => limits::NACOS_FORWARD_TIMEOUT,
             Self::Ports => limits::NODE_PORTS_TIMEOUT,
