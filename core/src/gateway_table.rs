@@ -192,11 +192,15 @@ impl<H: GatewayHost> GatewayTable<H> {
         };
         connection.is_closing = true;
         let ended_by = match ended_by {
-            SocketEndedBy::Peer if self.condition.has_stalled(self.now.monotonic) => {
+            SocketEndedBy::Peer | SocketEndedBy::Unreachable
+                if self.condition.has_stalled(self.now.monotonic) =>
+            {
                 SocketEndedBy::PeerDuringStall
             }
             // The client obeyed a redirect and will register on another node.
-            SocketEndedBy::Peer if connection.redirect_deadline.is_some() => {
+            SocketEndedBy::Peer | SocketEndedBy::Unreachable
+                if connection.redirect_deadline.is_some() =>
+            {
                 SocketEndedBy::Us(CloseReason::Drain)
             }
             ended_by => ended_by,

@@ -111,7 +111,7 @@ stats! {
         }
         /// Client connections accepted.
         Counter "connections_opened_total" { connections_opened }
-        /// Client connections closed, by reason. The reasons keepalive and stop are always 0.
+        /// Client connections closed, by reason. With keepalive, the client's host stopped responding. Clients are sent to other nodes by a running node (drain) or a stopping one (stop).
         Counter "connections_closed_total" by "reason" {
             closed_by_peer = "peer",
             closed_by_error = "error",
@@ -125,7 +125,7 @@ stats! {
             closed_operator = "operator",
             closed_stop = "stop",
         }
-        /// Client connections refused before any request was read, by reason. The reason draining is always 0.
+        /// Client connections refused before any request was read, by reason. A stopping node counts only those that arrive before its ports close (draining).
         Counter "connections_refused_total" by "reason" {
             refused_total_limit = "total_limit",
             refused_per_ip_limit = "per_ip_limit",
@@ -290,7 +290,7 @@ stats! {
         }
         /// Pushes resent after a failure or timeout.
         Counter "pushes_retried_total" { pushes_retried }
-        /// Always 0: versions that are replaced before they are pushed are not counted.
+        /// Pushes left out because a later version replaced the list while its subscriber was busy with an earlier one.
         Counter "pushes_replaced_total" { pushes_replaced }
         /// Pushes withheld because an operator stopped pushing.
         Counter "pushes_withheld_total" { pushes_withheld }
@@ -314,7 +314,7 @@ stats! {
             frames_bad_class = "class",
             frames_bad_body = "body",
         }
-        /// Stale, unknown or invalid completions, messages and responses that were dropped, by reason. Unknown responses count as stale_response.
+        /// Stale, unknown or invalid completions, messages and responses that were dropped, by reason. An unknown response has an id that no push can have had.
         Counter "dropped_total" by "reason" {
             dropped_stale_completion = "stale_completion",
             dropped_stale_message = "stale_message",
@@ -332,7 +332,7 @@ stats! {
 
         /// Messages sent to other cores.
         Counter "mesh_messages_total" { mesh_messages }
-        /// Always 0: batches of messages to other cores are not counted.
+        /// Batches of messages sent to other cores.
         Counter "mesh_batches_total" { mesh_batches }
         /// Times that a request waited because another core applied backpressure.
         Counter "mesh_waits_total" { mesh_waits }
@@ -353,11 +353,11 @@ stats! {
         Counter "cpu_milliseconds_total" { cpu_ms }
         /// Event loop iterations.
         Counter "turns_total" { turns }
-        /// Always 0: late event loop iterations are not counted. Stalls are counted in standstills_total.
+        /// Event loop iterations that began more than 10 milliseconds after they were due.
         Counter "turns_late_total" { turns_late }
     }
     times {
-        /// Time for a change to reach its subscribers, in seconds, by stage. The stages change_to_notice and notice_to_body are not measured and stay empty.
+        /// Time for a change to reach its subscribers, in seconds, by stage. The stages change_to_notice and notice_to_body are sampled and precede the total. The former compares wall clocks, in whole milliseconds.
         "push_latency_seconds" by "stage" {
             push_change_to_notice = "change_to_notice",
             push_notice_to_body = "notice_to_body",

@@ -18,6 +18,7 @@ mod permits;
 mod refusal;
 mod streaming;
 mod timeouts;
+mod traffic;
 mod transport;
 
 use std::cell::Cell;
@@ -44,6 +45,7 @@ pub use head::http_date;
 pub use hyper::http::request::Parts as RequestHead;
 pub use long_target::LongQuery;
 pub use refusal::HttpRefusal;
+pub use traffic::report_traffic;
 
 /// An HTTP response.
 pub type HttpResponse = hyper::Response<HttpBody>;

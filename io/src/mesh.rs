@@ -37,6 +37,7 @@ pub struct Mesh<M> {
 struct OutChannel<M> {
     reader: WakeHandle,
     outbox: Vec<M>,
+    sent_batches: u64,
     full: Producer<Vec<M>>,
     empty: Consumer<Vec<M>>,
     waits: Arc<AtomicBool>,
@@ -79,6 +80,7 @@ fn connect_with<M: Send>(cores: &[WakeHandle], control: &WakeHandle, slots: usiz
             meshes[from].outgoing.push(OutChannel {
                 reader,
                 outbox: Vec::new(),
+                sent_batches: 0,
                 full,
                 empty,
                 waits,
@@ -158,6 +160,12 @@ impl<M: Send> Mesh<M> {
         left
     }
 
+    /// The number of batches sent to data cores.
+    pub fn sent_batches(&self) -> u64 {
+        let to_cores = self.outgoing.iter().take(self.cores);
+        to_cores.map(|it| it.sent_batches).sum()
+    }
+
     /// Passes on the received messages, at most one channel's capacity per sender and call. Returns
     /// false if there were none.
     pub fn receive(&mut self, mut take: impl FnMut(MeshAddress, M)) -> bool {
@@ -225,6 +233,7 @@ impl<M> OutChannel<M> {
             pushed.is_ok(),
             "the queue's only producer checked for space"
         );
+        self.sent_batches += 1;
         self.reader.wake_if_asleep();
         true
     }

@@ -100,6 +100,8 @@ pub struct Traffic {
     pub refused: u64,
     /// Connections refused by the per-address limit.
     pub refused_of_address: u64,
+    /// Connections refused because the node is stopping.
+    pub refused_draining: u64,
     /// Plaintext connections refused because TLS is required.
     pub refused_plain: u64,
     /// Connections that started a TLS handshake.
@@ -286,6 +288,7 @@ impl<F: Framing> Net<F> {
         stats.sent_bytes += traffic.bytes_out;
         stats.refused_total_limit += traffic.refused;
         stats.refused_per_ip_limit += traffic.refused_of_address;
+        stats.refused_draining += traffic.refused_draining;
         stats.refused_without_tls += traffic.refused_plain;
         stats.tls_opened += traffic.tls_opened;
         stats.tls_faults += traffic.tls_faults;

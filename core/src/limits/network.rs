@@ -107,3 +107,7 @@ pub const POOLED_BUFFER_BYTES_MAX: usize = 64 << 10;
 pub const LISTEN_BACKLOG: i32 = 4096;
 /// Maximum number of jobs that wait for an executor's blocking thread. The tasks of further ones wait and retry.
 pub const BLOCKING_JOBS_MAX: usize = 1024;
+/// An iteration of the event loop counts as late after this delay, which is the longest kernel tick.
+pub const LATE_TURN_THRESHOLD: Duration = Duration::from_millis(10);
+/// A core measures the latency of at most one notice in this time.
+pub const NOTICE_SAMPLE_INTERVAL: Duration = Duration::from_millis(10);

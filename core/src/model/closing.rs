@@ -3,10 +3,12 @@
 /// Who ended a connection. This decides what happens to the client's publishers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum SocketEndedBy {
-    /// The peer closed or reset it, or the kernel found the peer gone.
+    /// The peer closed or reset it.
     Peer,
     /// The same, but during a stall of this core, which may have been the cause.
     PeerDuringStall,
+    /// The peer acknowledged neither data nor keepalive probes.
+    Unreachable,
     /// The idle timeout expired.
     Silent,
     /// This node closed it.

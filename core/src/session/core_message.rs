@@ -62,7 +62,9 @@ impl From<SocketEndedBy> for ClosedBy {
     fn from(ended_by: SocketEndedBy) -> Self {
         match ended_by {
             // A client without the permission may not publish again, so it gets no grace period.
-            SocketEndedBy::Peer | SocketEndedBy::Us(CloseReason::NoRight) => Self::Client,
+            SocketEndedBy::Peer
+            | SocketEndedBy::Unreachable
+            | SocketEndedBy::Us(CloseReason::NoRight) => Self::Client,
             SocketEndedBy::Silent => Self::IdleTimeout,
             SocketEndedBy::Us(CloseReason::Drain) => Self::Redirect,
             // An operator closes a connection to make the client reconnect, so its publishers get a

@@ -152,6 +152,10 @@ impl ServiceHandler<'_> {
                 if let Some(mut cluster) = self.cluster() {
                     cluster.record_removals(&data_info_id, from, &changes);
                 }
+                let stats = &mut self.context.stats;
+                self.side
+                    .interests
+                    .sample_notice(self.now, &data_info_id, to, stats);
                 let (interests, actions) = self.interests_in(None);
                 interests.on_notice(now, data_info_id, from, to, &changes, actions);
             }

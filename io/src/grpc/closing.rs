@@ -31,7 +31,9 @@ impl Closing {
         use Http2ErrorCode::{EnhanceYourCalm, Internal, NoError, Protocol};
         let (code, reason) = match self {
             Self::Error(error) => return (error.code(), error.to_string()),
-            Self::Ended(SocketEndedBy::Peer | SocketEndedBy::PeerDuringStall) => (NoError, ""),
+            Self::Ended(
+                SocketEndedBy::Peer | SocketEndedBy::Unreachable | SocketEndedBy::PeerDuringStall,
+            ) => (NoError, ""),
             Self::Ended(SocketEndedBy::Silent) => (NoError, "idle timeout"),
             Self::Ended(SocketEndedBy::Operator) => (NoError, "closed by an operator"),
             Self::Ended(SocketEndedBy::Us(reason)) => match reason {

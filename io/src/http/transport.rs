@@ -24,7 +24,7 @@ use super::buffers::ConnectionBuffers;
 use super::capacity::RequestCounts;
 use super::long_target::LongTarget;
 use super::refusal::Cutoff;
-use super::{HttpLimits, Urgency};
+use super::{HttpLimits, Urgency, traffic};
 use crate::net::ConnectionPermit;
 use crate::runtime::TcpStream;
 use crate::stream::shut_down;
@@ -184,6 +184,7 @@ impl HttpProgress {
     /// Records a write. The blocked time resets only after many bytes, so a client cannot stay
     /// alive by reading a trickle.
     fn on_written(&self, bytes: usize) {
+        traffic::count_sent(bytes);
         let now = Instant::now();
         self.waited.set(self.waited(now));
         self.written_bytes.set(self.written_bytes.get() + bytes);
@@ -351,6 +352,7 @@ impl Read for HttpTransport {
         let mut scratch = [0; READ_BYTES];
         let room = into.remaining().min(READ_BYTES);
         let received = ready!(self.poll_next(context, &mut scratch[..room]))?;
+        traffic::count_received(received);
         let read = self.divert(&mut scratch[..received]);
         self.progress.on_read(&scratch[..read], self.head_bytes_max);
         if self.progress.cutoff().is_some() {

@@ -131,6 +131,7 @@ impl<F: Framing> Net<F> {
     /// Resets the connection, so that the client tries another node at once.
     pub(super) fn refuse(&mut self, socket: &OwnedFd, peer: SocketAddr, refusal: AdmissionError) {
         match refusal {
+            _ if self.accepting.state == AcceptState::Stopped => self.traffic.refused_draining += 1,
             AdmissionError::Connections { .. } => self.traffic.refused += 1,
             AdmissionError::PerKey { .. } => self.traffic.refused_of_address += 1,
         }

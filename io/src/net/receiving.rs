@@ -287,7 +287,7 @@ impl<F: Framing> Net<F> {
         if let Some(error) = error {
             return self.on_broken(key, &error);
         }
-        if self.defer_close(key, false) {
+        if self.defer_close(key, None) {
             return;
         }
         let Some(connection) = self.slots.find(key) else {
@@ -311,7 +311,7 @@ impl<F: Framing> Net<F> {
             return;
         }
         tracing::trace!(target: "rollcall_io::net::receiving", peer = %connection.peer, %error, "connection broken");
-        if !self.defer_close(key, true) {
+        if !self.defer_close(key, Some(error.kind())) {
             self.abort(key, SocketEndedBy::Peer);
         }
     }

@@ -5,6 +5,8 @@
 //! kernel's order, its publishers would disappear and return. A stall can begin at any instruction,
 //! so every close is deferred to the next turn, when the clock shows whether there was one.
 
+use std::io::ErrorKind;
+
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 
@@ -13,8 +15,8 @@ use super::{ConnectionPhase, Framing, Net, SocketEndedBy, SocketKey};
 /// Closes of open connections that the kernel has reported and that are not handled yet.
 #[derive(Debug, Default)]
 pub(super) struct DeferredCloses {
-    /// One entry per connection, and whether it is broken.
-    closes: Vec<(SocketKey, bool)>,
+    /// One entry per connection, with its error if it is broken.
+    closes: Vec<(SocketKey, Option<ErrorKind>)>,
     catching_up: Option<StallRecovery>,
 }
 
@@ -65,14 +67,14 @@ impl<F: Framing> Net<F> {
 
     /// Defers the close of an open connection to the next turn, or to the end of the catch-up
     /// period. Returns false if it is already closing.
-    pub(super) fn defer_close(&mut self, key: SocketKey, is_broken: bool) -> bool {
+    pub(super) fn defer_close(&mut self, key: SocketKey, error: Option<ErrorKind>) -> bool {
         let open = self.slots.find(key);
         let Some(connection) = open.filter(|connection| connection.phase == ConnectionPhase::Open)
         else {
             return false;
         };
         if !std::mem::replace(&mut connection.peer_ended, true) {
-            self.deferred_closes.closes.push((key, is_broken));
+            self.deferred_closes.closes.push((key, error));
         }
         true
     }
@@ -96,11 +98,15 @@ impl<F: Framing> Net<F> {
     fn close_deferred(&mut self, ended_by: SocketEndedBy) -> bool {
         let ends = std::mem::take(&mut self.deferred_closes.closes);
         let took = !ends.is_empty();
-        for (key, is_broken) in ends {
-            if is_broken {
-                self.abort(key, ended_by);
-            } else {
-                self.end(key, ended_by);
+        for (key, error) in ends {
+            match error {
+                Some(
+                    ErrorKind::TimedOut
+                    | ErrorKind::HostUnreachable
+                    | ErrorKind::NetworkUnreachable,
+                ) if ended_by == SocketEndedBy::Peer => self.abort(key, SocketEndedBy::Unreachable),
+                Some(_) => self.abort(key, ended_by),
+                None => self.end(key, ended_by),
             }
         }
         took

@@ -65,6 +65,8 @@ pub struct ClientHandler {
     pub permissions: BoltPermissions,
     /// Traces Bolt requests and their responses.
     pub tracer: CallTracer,
+    /// Whether clients are sent away because the node is stopping.
+    pub is_stopping: bool,
 }
 
 impl FrameService<Bolt> for ClientHandler {
@@ -164,6 +166,7 @@ impl ClientHandler {
             cancel_policy,
             permissions: BoltPermissions::default(),
             tracer: CallTracer::default(),
+            is_stopping: false,
         }
     }
 
@@ -365,6 +368,7 @@ impl ClientHandler {
     fn count_closed(&mut self, ended_by: SocketEndedBy) {
         *match ended_by {
             SocketEndedBy::Peer | SocketEndedBy::PeerDuringStall => &mut self.stats.closed_by_peer,
+            SocketEndedBy::Unreachable => &mut self.stats.closed_keepalive,
             SocketEndedBy::Silent => &mut self.stats.closed_idle,
             SocketEndedBy::Operator | SocketEndedBy::Us(CloseReason::NoRight) => {
                 &mut self.stats.closed_operator
@@ -374,6 +378,9 @@ impl ClientHandler {
             }
             SocketEndedBy::Us(CloseReason::PartialLimit) => &mut self.stats.closed_partial_memory,
             SocketEndedBy::Us(CloseReason::BadFrame) => &mut self.stats.closed_bad_frame,
+            SocketEndedBy::Us(CloseReason::Drain) if self.is_stopping => {
+                &mut self.stats.closed_stop
+            }
             SocketEndedBy::Us(CloseReason::Drain) => &mut self.stats.closed_drain,
             SocketEndedBy::Us(CloseReason::FrameDeadline) => &mut self.stats.closed_slow_frame,
             SocketEndedBy::Us(CloseReason::Limit | CloseReason::LocalError) => {
@@ -499,6 +506,26 @@ mod tests {
             Name::from(DEFAULT_ZONE),
             CancelPolicy::default(),
         )
+    }
+
+    #[test]
+    fn closes_are_counted_by_their_reason() {
+        let mut handler = handler();
+
+        handler.count_closed(SocketEndedBy::Unreachable);
+        handler.count_closed(SocketEndedBy::Us(CloseReason::Drain));
+        handler.is_stopping = true;
+        handler.count_closed(SocketEndedBy::Us(CloseReason::Drain));
+
+        let stats = &handler.stats;
+        assert_eq!(
+            [
+                stats.closed_keepalive,
+                stats.closed_drain,
+                stats.closed_stop
+            ],
+            [1; 3]
+        );
     }
 
     #[test]

@@ -41,7 +41,9 @@ impl ConnectionListener for ConnectionLog {
             }
             ended_by => {
                 let ended_by = match ended_by {
-                    SocketEndedBy::Peer | SocketEndedBy::PeerDuringStall => "client",
+                    SocketEndedBy::Peer
+                    | SocketEndedBy::Unreachable
+                    | SocketEndedBy::PeerDuringStall => "client",
                     SocketEndedBy::Silent => "idle timeout",
                     SocketEndedBy::Operator => "operator",
                     SocketEndedBy::Us(CloseReason::Drain) => "drain",

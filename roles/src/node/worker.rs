@@ -22,6 +22,7 @@ use rollcall_base::runtime::messages::{MeshMessage, ToControl};
 use rollcall_core::data::{self, journal::DiskFailure};
 use rollcall_core::engine::{ClientEffect, FederationEffect};
 use rollcall_core::gateway::leases::LeaseEvent;
+use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::CoreId;
 use rollcall_core::session;
@@ -41,6 +42,9 @@ use rollcall_session::federation::Federation;
 use drain::ClientHandover;
 pub(crate) use peers::CoreLinks;
 use query_queue::QueryQueue;
+
+const NEVER: Instant = Instant(u64::MAX);
+const LATE_TURN_NANOS: u64 = limits::LATE_TURN_THRESHOLD.as_nanos() as u64;
 
 /// A data core: its engine and all I/O around it.
 pub(crate) struct Worker {
@@ -168,11 +172,19 @@ impl Worker {
         if self.transport.links.is_none() {
             self.update_stored(|instances, meta| instances.start_standalone(meta));
         }
+        let mut due_at = NEVER;
         while !self.is_stopped() {
-            if self.turn(wakeup.shares_cpu()) {
-                wakeup.yield_turn(self.now().monotonic).await;
+            let has_worked = self.turn(wakeup.shares_cpu());
+            let now = self.now().monotonic;
+            if now.0.saturating_sub(due_at.0) > LATE_TURN_NANOS {
+                self.handler.stats.turns_late += 1;
+            }
+            if has_worked {
+                due_at = now;
+                wakeup.yield_turn(now).await;
             } else {
                 let deadline = self.next_timeout();
+                due_at = deadline.unwrap_or(NEVER).max(now);
                 let takes_input = self.transport.mesh.has_room();
                 wakeup
                     .wait(|| self.prepare_sleep(takes_input, deadline))
@@ -293,6 +305,8 @@ impl Worker {
                 pause_ms,
                 "event loop stalled; draining pending input and resetting idle timers"
             );
+            // The core's clock does not show this delay.
+            self.handler.stats.turns_late += 1;
             self.handler.stats.standstills += 1;
             self.handler.stats.standstill_ms += pause_ms;
             self.frontends.bolt.on_stall(now);

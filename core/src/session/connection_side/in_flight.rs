@@ -108,6 +108,20 @@ impl InFlightPushes {
         is_match.then_some(push)
     }
 
+    /// Whether a push can have had this request id.
+    pub(super) fn may_have_issued(&self, request_id: u32) -> bool {
+        request_id >> POSITION_BITS < GENERATIONS
+            && ((request_id & POSITION_MASK) as usize) < self.slots.capacity()
+    }
+
+    /// The version of a group's first push.
+    pub(super) fn first_version_of(
+        &self,
+        of_group: &IntrusiveList<PushIndex>,
+    ) -> Option<DatumVersion> {
+        Some(self.slots[of_group.first()?.position()].target.version)
+    }
+
     /// Removes a push that is in flight, also from the lists of its connection and group.
     pub(super) fn remove(
         &mut self,

@@ -275,7 +275,7 @@ impl PushScheduler {
         topic.is_awaiting_body = false;
         topic.version = Some(version);
         if is_released {
-            topic.released = released;
+            topic.replaced = std::mem::replace(&mut topic.released, released);
             topic.changed_at = now;
             topic.begin_fanout();
         }
@@ -433,6 +433,7 @@ impl PushScheduler {
             group.due_push(topic.released)
         };
         let Some(is_change) = due.filter(|_| group.retry_at <= now) else {
+            stats.pushes_replaced += u64::from(self.has_missed_version(index));
             return VisitOutcome::Done;
         };
         if self.is_stopped && !is_exempt(&self.exempt, connection.peer.ip()) {

@@ -73,6 +73,8 @@ pub(super) struct Interests {
     postponed: BTreeSet<(Instant, DataInfoId)>,
     /// The services whose Nacos lists are held back, by the time of their next check.
     held: BTreeSet<(Instant, DataInfoId)>,
+    /// From when the latency of another notice is measured.
+    next_sample_at: Instant,
 }
 
 impl Interests {
@@ -89,6 +91,7 @@ impl Interests {
             resumed: BTreeSet::new(),
             postponed: BTreeSet::new(),
             held: BTreeSet::new(),
+            next_sample_at: Instant::default(),
         }
     }
 
@@ -277,6 +280,28 @@ impl Interests {
         watched.waiting.remove(&(projection, core));
         if watched.interested.is_empty() && watched.expires_at.is_none() {
             self.idle.insert(now, data_info_id, watched);
+        }
+    }
+
+    /// Measures the latency of some notices. Measuring all would slow down every change.
+    #[inline]
+    pub(super) fn sample_notice(
+        &mut self,
+        now: Now,
+        id: &DataInfoId,
+        version: DatumVersion,
+        stats: &mut Stats,
+    ) {
+        if now.monotonic >= self.next_sample_at
+            && let Some(watched) = self.watched.get_mut(id)
+            && let Some(issued_ms) = version.issued_ms()
+        {
+            self.next_sample_at = now.monotonic + limits::NOTICE_SAMPLE_INTERVAL;
+            watched.noticed_at.get_or_insert(now.monotonic);
+            let delay_ms = now.wall_ms.saturating_sub(issued_ms);
+            stats
+                .push_change_to_notice
+                .record(delay_ms.saturating_mul(1_000_000));
         }
     }
 

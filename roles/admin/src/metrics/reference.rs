@@ -29,8 +29,8 @@ This page is generated from the code. To update it, run
 ";
 
 const PER_CORE: &str = "\
-Each registry metric is also reported for each core, under a separate name so that a sum over either one is correct.
-These series have the label `core` (0, 1, ...) in addition to the labels of the total.
+Each registry metric is also reported for each core, with the prefix `rollcall_core_` and the additional label `core`
+(0, 1, ...): `rollcall_publishers` is the sum of `rollcall_core_publishers`. Per core, a histogram is a summary.
 ";
 
 /// Labels whose values depend on the node, so that a sample scrape cannot list them.
@@ -112,13 +112,6 @@ fn total_of(per_core: &str) -> String {
     per_core.replacen("rollcall_core_", "rollcall_", 1)
 }
 
-fn per_core_table(metrics: &MetricsByName) -> String {
-    let rows = metrics
-        .iter()
-        .map(|(name, metric)| format!("| `{name}` | {} | `{}` |\n", metric.kind, total_of(name)));
-    "| Metric | Type | Total |\n|---|---|---|\n".to_owned() + &rows.collect::<String>()
-}
-
 fn page() -> String {
     let single = scrape(None);
     let mut cluster = scrape(Some(&ClusterFacts {
@@ -135,11 +128,10 @@ fn page() -> String {
     let (registry, node): (MetricsByName, MetricsByName) = rest.into_iter().partition(is_total);
     format!(
         "{INTRODUCTION}\n## Node\n\n{}\n## Registry\n\nThese metrics are totals over all cores of the node. They are missing while a core is stalled.\n\n{}\n\
-         ## Cluster\n\nOnly members of a cluster report these metrics.\n\n{}\n## Per core\n\n{PER_CORE}\n{}",
+         ## Cluster\n\nOnly members of a cluster report these metrics.\n\n{}\n## Per core\n\n{PER_CORE}",
         table(&node),
         table(&registry),
         table(&cluster),
-        per_core_table(&per_core),
     )
 }
 

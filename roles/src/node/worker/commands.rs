@@ -104,6 +104,7 @@ impl Worker {
 
     fn begin_drain(&mut self, duration: Duration) {
         self.shutdown.is_draining = true;
+        self.handler.is_stopping = true;
         self.frontends.bolt.stop_accepting();
         self.frontends.apis.stop_accepting();
         if let Some(dns) = self.frontends.dns.take() {

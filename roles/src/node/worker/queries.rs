@@ -69,6 +69,7 @@ impl Worker {
         stats.add(self.handler.engine.data_mut().refresh_stats());
         self.frontends.bolt.report_traffic(&mut stats);
         self.frontends.apis.nacos.add_traffic_stats(&mut stats);
+        rollcall_io::http::report_traffic(&mut stats);
         self.frontends.apis.gateway.add_config_stats(&mut stats);
         stats.memory_connections += self.frontends.apis.gateway.memory_bytes() as u64;
         stats.nacos_refused = self.frontends.apis.gateway.refused();
@@ -81,6 +82,7 @@ impl Worker {
         stats.cpu_ms = u64::try_from(Clock::thread_cpu_time().as_millis()).unwrap_or(u64::MAX);
         stats.center_services = self.frontends.federation.subscription_count() as u64;
         stats.centers_lost = self.frontends.federation.unreachable_count() as u64;
+        stats.mesh_batches = self.transport.mesh.sent_batches();
         stats.queue_outbox = (0..self.transport.mesh.cores())
             .map(|core| self.transport.mesh.queued(core_address(core)) as u64)
             .sum();

@@ -27,7 +27,11 @@ impl PushScheduler {
     ) {
         let unacknowledged = &mut connections.get_mut(connection).unacknowledged;
         let Some(push) = self.remove_push(unacknowledged, connection, request_id) else {
-            stats.dropped_stale_response += 1;
+            if self.in_flight.may_have_issued(request_id) {
+                stats.dropped_stale_response += 1;
+            } else {
+                stats.dropped_unknown_response += 1;
+            }
             return;
         };
         if let Some(sent_at) = push.sent_at {
@@ -128,6 +132,17 @@ impl PushScheduler {
         if group.due_push(released).is_some() {
             self.enqueue(push.group);
         }
+    }
+
+    /// Whether a group never got the version that the current one has replaced.
+    #[cold]
+    pub(super) fn has_missed_version(&self, group: GroupIndex) -> bool {
+        let group = &self.groups[group.position()];
+        let delivered = group.subscribers.iter().filter_map(|it| it.delivered());
+        let newest = delivered
+            .chain(self.in_flight.first_version_of(&group.pushes))
+            .max();
+        newest.is_some_and(|it| it < self.topics[group.topic.position()].replaced)
     }
 
     /// Releases one push's hold on the body of the group's topic.

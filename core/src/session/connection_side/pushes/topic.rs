@@ -19,6 +19,8 @@ pub(super) struct PushTopic {
     pub(super) version: Option<DatumVersion>,
     /// Subscribers below this version are due a push.
     pub(super) released: DatumVersion,
+    /// The previous value of `released`.
+    pub(super) replaced: DatumVersion,
     /// The body of the latest version, held only while a push needs it.
     pub(super) body: Option<Rc<SharedBody>>,
     pub(super) crc: Option<u32>,
@@ -58,6 +60,7 @@ impl PushTopic {
             key,
             version: None,
             released: DatumVersion::UNKNOWN,
+            replaced: DatumVersion::UNKNOWN,
             body: None,
             crc: None,
             is_paced: false,

@@ -104,7 +104,23 @@ impl BodySender<'_> {
             let delay = delay.max(self.rules.options.push_interval_min);
             watched.merges_until = merges_until.max((!delay.is_zero()).then(|| self.now + delay));
         }
+        if let Some(at) = watched.noticed_at {
+            watched.noticed_at = self.measure_since(at);
+        }
         self.outcome
+    }
+
+    /// Records the time from a notice to its first body. Returns the start if that is yet to come.
+    #[cold]
+    fn measure_since(&mut self, noticed_at: Instant) -> Option<Instant> {
+        if self.outcome.has_sent {
+            let nanos = self.now.0.saturating_sub(noticed_at.0);
+            self.stats.push_notice_to_body.record(nanos);
+            return None;
+        }
+        let is_delayed =
+            self.holds_nacos_lists || self.outcome.is_merging || self.outcome.resumes_at.is_some();
+        is_delayed.then_some(noticed_at)
     }
 
     fn send_list(

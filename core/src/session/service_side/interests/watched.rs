@@ -32,6 +32,8 @@ pub(super) struct WatchedService {
     /// The `read_floor` of a projection that has no body yet.
     pub(super) first_read_floor: DatumVersion,
     pub(super) is_changed: bool,
+    /// When a sampled notice arrived whose bodies are not sent yet.
+    pub(super) noticed_at: Option<Instant>,
     /// Changes are merged until this time, because of the minimum push interval or the size of the
     /// last bodies.
     pub(super) merges_until: Option<Instant>,
@@ -107,6 +109,7 @@ impl WatchedService {
             waiting: BTreeSet::new(),
             first_read_floor: DatumVersion::UNKNOWN,
             is_changed: false,
+            noticed_at: None,
             merges_until: None,
             postponed_until: None,
             ref_times: RefTimes::new(),
