@@ -24,6 +24,7 @@ mod repeats;
 mod requests;
 mod revocation;
 mod stored;
+mod traffic;
 mod writes;
 
 use std::collections::VecDeque;

@@ -8,4 +8,5 @@ pub(crate) mod memory;
 pub mod names;
 pub mod publisher;
 pub(crate) mod tombstones;
+pub mod traffic;
 pub mod version;

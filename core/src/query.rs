@@ -504,7 +504,7 @@ pub struct ConnectionRow {
     pub address: SocketAddr,
     /// The core that owns the socket.
     pub core: CoreId,
-    /// `bolt1`, `bolt2` or `nacos`; `unknown` before the first frame.
+    /// `bolt1`, `bolt2`, `nacos`, `v1` or `dns`; `unknown` before the first Bolt request.
     pub protocol: Name,
     /// What the client reported about itself.
     #[serde(rename = "told")]

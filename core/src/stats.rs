@@ -108,6 +108,8 @@ stats! {
         Gauge "connections_by_protocol" by "protocol" {
             connections_bolt = "bolt",
             connections_nacos = "nacos",
+            connections_v1 = "v1",
+            connections_dns = "dns",
         }
         /// Client connections accepted.
         Counter "connections_opened_total" { connections_opened }

@@ -22,6 +22,7 @@ use bytes::Bytes;
 use rollcall_core::gateway::Refusal;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
+use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::protocol::bolt::Measured;
 use rollcall_core::protocol::grpc::{self, GrpcConnection, GrpcMemory, Http2Error};
 use rollcall_core::stats::Stats;
@@ -234,6 +235,11 @@ impl<S: GrpcService> GrpcServer<S> {
             client.http2.restart_timers(now.monotonic);
             client.queue.restart_timer();
         }
+    }
+
+    /// The bytes of the connection that has this send queue.
+    pub fn traffic_of(&mut self, queue: &GrpcSendQueue) -> Option<ClientTraffic> {
+        self.net.traffic_of(queue.connection)
     }
 
     /// See [`Net::report_traffic`].

@@ -32,6 +32,7 @@ use std::sync::Arc;
 
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
+use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::stats::Stats;
 
 pub use admission::{
@@ -258,6 +259,14 @@ impl<F: Framing> Net<F> {
             bytes_in: connection.bytes_in,
             bytes_out: connection.bytes_out,
             unsent_bytes: connection.out.as_ref().map_or(0, |out| out.unsent_bytes()),
+        })
+    }
+
+    /// The bytes of a connection, if it still exists.
+    pub fn traffic_of(&mut self, id: ConnectId) -> Option<ClientTraffic> {
+        self.snapshot(id).map(|it| ClientTraffic {
+            received_bytes: it.bytes_in,
+            sent_bytes: it.bytes_out,
         })
     }
 

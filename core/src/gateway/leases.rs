@@ -36,6 +36,7 @@ use std::time::Duration;
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
 use crate::model::names::{DataInfoId, NodeId};
+use crate::model::traffic::ClientTraffic;
 
 use super::homes::Homes;
 use super::{Caller, Refusal, RefusalKind};
@@ -92,6 +93,11 @@ impl Leases {
             absent: BTreeMap::new(),
             wall_ms: now.wall_ms,
         }
+    }
+
+    /// The traffic of the leases that a client's connection publishes.
+    pub(crate) fn traffic_of(&self, client: &LeaseClient) -> ClientTraffic {
+        self.table.traffic_of(client)
     }
 
     /// The current view of the nodes.

@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 
 use slab::Slab;
 
-use crate::gateway::GrantTable;
 use crate::gateway::leases::LeaseClient;
+use crate::gateway::{GrantTable, Protocol};
 use crate::machine::{Instant, Now};
 use crate::model::closing::SocketEndedBy;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId};
+use crate::model::traffic::ClientTraffic;
 use crate::session::Event;
 
 use super::polls::PolledSubscriptions;
@@ -36,6 +37,16 @@ pub enum ClientKind {
 }
 
 impl ClientKind {
+    pub(super) fn protocol(&self) -> Protocol {
+        match self {
+            Self::Grpc => Protocol::NacosGrpc,
+            Self::Watch => Protocol::V1,
+            Self::Lease(client) if client.is_provider() => Protocol::V1,
+            Self::Poller | Self::Lease(_) | Self::Stored => Protocol::NacosHttp,
+            Self::Cache => Protocol::Dns,
+        }
+    }
+
     pub(super) fn notices_close(&self) -> bool {
         matches!(self, Self::Grpc | Self::Watch)
     }
@@ -66,6 +77,7 @@ pub(super) struct Connection<P> {
     pub(super) calls: BTreeSet<(SubscriptionId, u32)>,
     pub(super) repeats: PushRepeats,
     pub(super) polled: PolledSubscriptions,
+    pub(super) traffic: ClientTraffic,
     pub(super) active_at: Instant,
     /// When the unanswered liveness probe was sent.
     pub(super) probed_at: Option<Instant>,
@@ -121,6 +133,7 @@ impl<P> Connections<P> {
             calls: BTreeSet::new(),
             repeats: PushRepeats::default(),
             polled: PolledSubscriptions::new(),
+            traffic: ClientTraffic::default(),
             active_at: now.monotonic,
             probed_at: None,
             redirect_deadline: None,

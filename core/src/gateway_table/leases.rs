@@ -25,7 +25,7 @@ use super::{ClientKind, GatewayHost, GatewayTable, LeaseRoute, Reply};
 
 /// The lease machine, and the state around it.
 pub(super) struct LeaseState<C> {
-    machine: Leases,
+    pub(super) machine: Leases,
     /// The connection of each client that has a published lease.
     connections: BTreeMap<LeaseClient, ConnectId>,
     /// By ticket. The machine replies to every request, at once if it has too many.

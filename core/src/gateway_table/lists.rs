@@ -13,6 +13,7 @@ use crate::gateway::{Grant, ListFormat, Refusal, RefusalKind};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
+use crate::model::traffic::ClientTraffic;
 use crate::model::version::DatumVersion;
 use crate::protocol::nacos::InstanceFilter;
 use crate::session::Event;
@@ -243,6 +244,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                 call: Some(call), ..
             }) = self.end_list_call(number)
             {
+                self.count_traffic(id, ClientTraffic::sent(list.len()));
                 self.respond(call, result.ok_or_else(too_large));
             }
         }

@@ -7,6 +7,7 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::closing::SocketEndedBy;
 use crate::model::names::{ConnectId, DataInfoId, OwnerTag, RegisterId};
+use crate::model::traffic::ClientTraffic;
 use crate::protocol::nacos::InstanceFilter;
 
 use super::lists::ListCallKind;
@@ -52,6 +53,8 @@ impl<H: GatewayHost> GatewayTable<H> {
         let Some(poller) = self.connections.open_mut(id) else {
             return self.respond(call, Err(closed()));
         };
+        poller.traffic =
+            poller.traffic + ClientTraffic::received(grant.service().len() + filter.clusters.len());
         // Several processes may share an address, so only the first poll after the ask is refused.
         let previous_at = std::mem::replace(&mut poller.active_at, now);
         if let Err(refusal) = self.condition.refuse_once_if_moving(now, previous_at) {

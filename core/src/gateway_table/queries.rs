@@ -7,6 +7,7 @@ use crate::auth::Permission;
 use crate::gateway::{Grant, ListFormat, check_name};
 use crate::limits;
 use crate::model::names::{ConnectId, Name, RegisterId};
+use crate::model::traffic::ClientTraffic;
 use crate::protocol::nacos::InstanceFilter;
 use crate::session::core_message::{Barrier, BarrierKind, ListLookup, Projection};
 
@@ -69,6 +70,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                 .is_ok()
             && self.host.has_room_for_response(query.connection)
         {
+            self.count_traffic(query.connection, ClientTraffic::sent(list.len()));
             return self.respond(query.call, Ok(Reply::List(list)));
         }
         self.subscribe_once(number, query);

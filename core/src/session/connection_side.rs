@@ -543,8 +543,7 @@ impl ConnectionSide {
     pub(super) fn set_gauges(&self, stats: &mut Stats) {
         let counts = self.queries().counts();
         stats.connections = counts.connections;
-        stats.connections_nacos = self.connections.gateway_count() as u64;
-        stats.connections_bolt = counts.connections - stats.connections_nacos;
+        stats.connections_bolt = counts.connections - self.connections.gateway_count() as u64;
         stats.subscribers = counts.subscribers;
         stats.configurators = counts.configurators;
         stats.pushes_in_flight = self.pushes.unacknowledged() as u64;

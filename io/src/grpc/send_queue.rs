@@ -48,7 +48,7 @@ pub(super) enum PendingGrpcMessage {
 #[derive(Debug)]
 pub struct GrpcSendQueue {
     flush_list: Rc<FlushList>,
-    connection: ConnectId,
+    pub(super) connection: ConnectId,
     is_scheduled: Cell<bool>,
     waiting: RefCell<Vec<PendingGrpcMessage>>,
     /// All messages that have not been written in full.

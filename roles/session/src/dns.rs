@@ -16,6 +16,7 @@ use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
 use rollcall_core::gateway_table::ClientKind;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
+use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
 use rollcall_io::clock::CoreClock;
@@ -73,6 +74,7 @@ pub struct Dns {
     keys_version: Cell<u64>,
     /// The search task is running.
     is_searching: Cell<bool>,
+    traffic: Cell<ClientTraffic>,
 }
 
 impl Dns {
@@ -100,6 +102,7 @@ impl Dns {
             watcher: RefCell::default(),
             keys_version: Cell::new(gateway.keys_version()),
             is_searching: Cell::default(),
+            traffic: Cell::default(),
         });
         let admission = Arc::clone(&gateway.admission);
         dns.tcp
@@ -121,6 +124,7 @@ impl Dns {
             let reply_to = || ReplyTo::Datagram(Box::new(source.clone()));
             let mut server = self.server.borrow_mut();
             server.on_query(now, &access, (client, bytes), reply_to, out);
+            self.count_traffic(bytes, out);
         };
         let count = self
             .udp
@@ -162,6 +166,16 @@ impl Dns {
         self.watcher.take();
     }
 
+    /// The size of all queries and responses of this core.
+    pub fn traffic(&self) -> ClientTraffic {
+        self.traffic.get()
+    }
+
+    fn count_traffic(&self, query: &[u8], response: &[u8]) {
+        let added = ClientTraffic::received(query.len()) + ClientTraffic::sent(response.len());
+        self.traffic.update(|it| it + added);
+    }
+
     /// Adds the DNS counters to `stats`.
     pub fn add_stats(&self, stats: &mut Stats) {
         let server = self.server.borrow();
@@ -191,6 +205,7 @@ impl Dns {
             self.on_refused(*peer, refusal);
         }
         for (reply_to, response) in output.responses {
+            self.count_traffic(&[], &response);
             match (reply_to, &*self.udp.borrow()) {
                 (ReplyTo::Datagram(source), Some(udp)) => udp.respond(&source, &response),
                 (ReplyTo::Datagram(_), None) => {}
@@ -301,6 +316,7 @@ impl TcpRequestHandler for Dns {
             let reply_to = || ReplyTo::Stream(sender);
             server.on_query(now, access, (tcp_client(from), request), reply_to, &mut out);
         });
+        self.count_traffic(request, &out);
         if out.is_empty() {
             receiver.await.ok()
         } else {

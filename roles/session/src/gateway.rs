@@ -40,6 +40,7 @@ use rollcall_core::model::names::{ConnectId, CoreId, Interner, Name};
 use rollcall_core::protocol::nacos::datagram::DatagramEncoder;
 use rollcall_core::protocol::nacos::{Visibility, response};
 use rollcall_core::session::queries::TransportInfo;
+use rollcall_core::stats::Stats;
 use rollcall_core::support::tables::Seed;
 use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_io::clock::{Clock, CoreClock};
@@ -278,8 +279,14 @@ impl Gateway {
             client_info: client
                 .map(|it| it.client_info.borrow().clone())
                 .unwrap_or_default(),
-            ..TransportInfo::default()
+            protocol: self.table().protocol_of(id),
+            traffic: self.table().traffic_of(id).unwrap_or_default(),
         }
+    }
+
+    /// Adds the connections to the gauges of their protocols.
+    pub fn count_connections(&self, stats: &mut Stats) {
+        self.table().count_connections(stats);
     }
 
     /// The number of open connections.

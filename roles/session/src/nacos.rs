@@ -37,6 +37,7 @@ use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal};
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::{MetaState, time_scale};
 use rollcall_core::model::names::{ConnectId, DataInfoId};
+use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::protocol::nacos::config::response::notification_number;
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMessage};
@@ -156,6 +157,15 @@ impl Nacos {
         if let Some(server) = &*self.server.borrow() {
             server.report_traffic(stats);
         }
+    }
+
+    /// The bytes of a gRPC connection.
+    pub fn traffic_of(&self, id: ConnectId) -> Option<ClientTraffic> {
+        let client = self.gateway.grpc_client(id)?;
+        self.server
+            .borrow_mut()
+            .as_mut()?
+            .traffic_of(&client.outbox)
     }
 
     /// Asks a client to reconnect to `host:port`. A client that ignores this is disconnected

@@ -20,6 +20,13 @@ pub struct LeaseClient {
     pub(super) owner: Option<OwnerTag>,
 }
 
+impl LeaseClient {
+    /// Whether it uses the `/v1` API.
+    pub(crate) fn is_provider(&self) -> bool {
+        matches!(self.subject, LeaseSubject::Provider { .. })
+    }
+}
+
 /// Identifies a lease in the cluster. The clusters of one service sort next to each other.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LeaseKey {

@@ -7,6 +7,7 @@ use crate::gateway::homes::{HomeCandidate, Placement};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{Incarnation, NodeId};
+use crate::model::traffic::ClientTraffic;
 use crate::protocol::nacos::Instance;
 
 use super::message::{LeaseOffer, OfferOutcome};
@@ -103,6 +104,8 @@ pub(super) struct Lease {
     pub(super) handover_until: Instant,
     pub(super) placement: Placement,
     pub(super) sharing: Sharing,
+    /// The requests that this node has carried out.
+    pub(super) traffic: ClientTraffic,
 }
 
 impl Lease {
@@ -125,6 +128,7 @@ impl Lease {
             handover_until: Instant::default(),
             placement,
             sharing: Sharing::default(),
+            traffic: ClientTraffic::default(),
         }
     }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::gateway::homes::LeaseSubject;
 use crate::limits;
 use crate::model::names::DataInfoId;
+use crate::model::traffic::ClientTraffic;
 use crate::protocol::nacos::Instance;
 use crate::protocol::nacos::instance::InstanceText;
 use crate::protocol::nacos::timers::HeartbeatTimer;
@@ -150,6 +151,32 @@ impl LeaseRequest {
             LeaseSubject::Provider { name, .. } => ("provider", &**name),
         };
         [name, ("clusterName", &self.cluster)]
+    }
+
+    /// The names and the value in the request, and the body of the response that accepts it. The
+    /// home of a lease sees no more of an exchange, which may have taken place at another node.
+    pub(super) fn traffic(&self, terms: &LeaseTerms) -> ClientTraffic {
+        let digits = |number: u64| number.max(1).ilog10() as usize + 1;
+        let response_bytes = match (&self.subject, &self.action) {
+            (LeaseSubject::Provider { .. }, _) => {
+                r#"{"success":true,"ttl":}"#.len() + digits(terms.removed_after.as_secs())
+            }
+            (_, LeaseAction::Renew { .. }) => {
+                r#"{"clientBeatInterval":,"code":10200,"lightBeatEnabled":true}"#.len()
+                    + digits(terms.interval_ms.into())
+            }
+            _ => "ok".len(),
+        };
+        let value_bytes = match &self.action {
+            LeaseAction::Put(it)
+            | LeaseAction::Renew {
+                or_put: Some(it), ..
+            } => it.text.len(),
+            _ => 0,
+        };
+        let name_bytes: usize = self.names().iter().map(|(_, it)| it.len()).sum();
+        ClientTraffic::received(self.service.len() + name_bytes + value_bytes)
+            + ClientTraffic::sent(response_bytes)
     }
 
     fn for_provider(service: DataInfoId, provider: &str, action: LeaseAction) -> Self {

@@ -12,6 +12,7 @@ use crate::history::Cause;
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{DataInfoId, NodeId};
+use crate::model::traffic::ClientTraffic;
 
 use super::ended::EndedLeases;
 use super::event::{LeaseEffect, PublishError};
@@ -87,6 +88,12 @@ impl LeaseTable {
             is_stopping: false,
             delay: Duration::ZERO,
         }
+    }
+
+    pub(super) fn traffic_of(&self, client: &LeaseClient) -> ClientTraffic {
+        let keys = self.store.published_by(client).into_iter().flatten();
+        let leases = keys.filter_map(|key| self.store.get(key));
+        leases.fold(ClientTraffic::default(), |sum, it| sum + it.traffic)
     }
 
     pub(super) fn homes(&self) -> &Homes {
@@ -261,6 +268,7 @@ impl LeaseTable {
             (lease.dispute, lease.awaits_repeat) = (None, false);
             lease.renew(now, stamp);
             lease.registered_stamp = lease.stamp;
+            lease.traffic = lease.traffic + write.request.traffic(terms);
         });
         let interval_ms = terms.interval_ms;
         if is_renewal {
@@ -321,6 +329,7 @@ impl LeaseTable {
                     lease.is_copy().then_some(Cause::Registered)
                 };
                 lease.renew(now, write.stamp);
+                lease.traffic = lease.traffic + write.request.traffic(&lease.terms);
                 is_disputed |= is_in_touch && lease.needs_registration(described);
                 is_disputed |= lease.awaits_repeat && described.is_some();
                 shortest_ms = shortest_ms.min(lease.terms.interval_ms);

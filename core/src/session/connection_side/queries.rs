@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
+use crate::gateway;
 use crate::model::names::{ConnectId, Name, Scope};
+use crate::model::traffic::ClientTraffic;
 use crate::model::version::DatumVersion;
 use crate::protocol::bolt::Protocol;
 use crate::query::topic::{self, TopicKey};
@@ -18,10 +20,10 @@ use super::pushes::{PushScheduler, SubscriberGroup, SubscriberState};
 /// What only the transport knows about a connection.
 #[derive(Clone, Debug, Default)]
 pub struct TransportInfo {
-    /// Bytes received.
-    pub received_bytes: u64,
-    /// Bytes sent.
-    pub sent_bytes: u64,
+    /// The protocol of a gateway connection.
+    pub protocol: Option<gateway::Protocol>,
+    /// The bytes in both directions.
+    pub traffic: ClientTraffic,
     /// When data was last received, in Unix milliseconds, if the transport records that.
     pub last_received_ms: Option<u64>,
     /// What the client reported about itself when it connected.
@@ -208,18 +210,19 @@ impl ConnectionQueries<'_> {
         connection: &ClientConnection,
         transport_info: &impl Fn(ConnectId) -> TransportInfo,
     ) -> ConnectionRow {
-        let protocol = match connection.framing.map(|framing| framing.protocol) {
-            None => "unknown",
-            Some(_) if connection.connect_id.is_gateway() => "nacos",
-            Some(Protocol::V1) => "bolt1",
-            Some(Protocol::V2Plain | Protocol::V2 { .. }) => "bolt2",
-        };
         let TransportInfo {
-            received_bytes,
-            sent_bytes,
+            protocol,
+            traffic,
             last_received_ms,
             client_info,
         } = transport_info(connection.connect_id);
+        let protocol = match (protocol, connection.framing.map(|it| it.protocol)) {
+            (Some(it @ (gateway::Protocol::V1 | gateway::Protocol::Dns)), _) => it.as_str(),
+            _ if connection.connect_id.is_gateway() => "nacos",
+            (_, None) => "unknown",
+            (_, Some(Protocol::V1)) => "bolt1",
+            (_, Some(Protocol::V2Plain | Protocol::V2 { .. })) => "bolt2",
+        };
         ConnectionRow {
             address: connection.peer,
             protocol: Name::from(protocol),
@@ -227,8 +230,8 @@ impl ConnectionQueries<'_> {
             app: connection.app().cloned().filter(|app| !app.is_empty()),
             zone: connection.zone.clone(),
             core: connection.connect_id.core,
-            received_bytes,
-            sent_bytes,
+            received_bytes: traffic.received_bytes,
+            sent_bytes: traffic.sent_bytes,
             opened_ms: connection.opened_ms,
             last_received_ms,
             publishers: connection.publishers as u64,

@@ -16,7 +16,13 @@ use crate::survey::connections::local_connections;
 use crate::survey::{ConnectionsQuery, FirstRows, survey_cluster};
 
 /// The client protocols and their display names.
-const PROTOCOLS: [(&str, &str); 3] = [("bolt1", "Bolt 1"), ("bolt2", "Bolt 2"), ("nacos", "Nacos")];
+const PROTOCOLS: [(&str, &str); 5] = [
+    ("bolt1", "Bolt 1"),
+    ("bolt2", "Bolt 2"),
+    ("nacos", "Nacos"),
+    ("v1", "HTTP /v1"),
+    ("dns", "DNS"),
+];
 
 /// `/console/connections?address=&app=&zone=&protocol=&after=`.
 pub(crate) async fn page(context: &PageContext<'_>) -> Result<Markup, ApiError> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_channel::oneshot;
 use rollcall_core::gateway_table::{GatewayHost, ListUpdate};
 use rollcall_core::model::names::ConnectId;
+use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::protocol::nacos::{response, service_info};
 use rollcall_core::support::tables::{Seed, SeededMap};
 use rollcall_io::datagrams::ConnectedUdpSocket;
@@ -123,7 +124,9 @@ impl Gateway {
                     .datagrams
                     .borrow_mut()
                     .encode(number, &service_info::standalone(&list.json));
-                if message.is_some_and(|message| socket.send(&message).is_ok()) {
+                if let Some(message) = message.filter(|it| socket.send(it).is_ok()) {
+                    let traffic = ClientTraffic::sent(message.len());
+                    self.table.borrow_mut().count_traffic(id, traffic);
                     return self.table.borrow_mut().on_sent(id, number);
                 }
                 // The client polls again soon.

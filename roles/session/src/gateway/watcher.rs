@@ -5,6 +5,7 @@ use std::rc::Rc;
 use rollcall_core::gateway::{Grant, Refusal};
 use rollcall_core::gateway_table::ClientKind;
 use rollcall_core::model::names::{ConnectId, DataInfoId, RegisterId};
+use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_io::net::SocketEndedBy;
 
 use super::{Call, Endpoints, Gateway, ListSink, Outlet};
@@ -38,6 +39,7 @@ impl ListWatcher {
     /// Subscribes under the connection's name, and waits until that is accepted.
     pub(crate) async fn follow(&self, grant: &Grant, is_long_poll: bool) -> Result<(), Refusal> {
         let name = RegisterId::new(self.gateway.table().name_of(self.id));
+        self.count_traffic(ClientTraffic::received(grant.service().len()));
         let accepted = self.gateway.call(|table, call| match is_long_poll {
             true => table.long_poll(self.id, grant, name, call),
             false => table.watch(self.id, grant, name, call),
@@ -49,6 +51,13 @@ impl ListWatcher {
     pub(crate) fn subscribe(&self, grant: &Grant, name: &RegisterId) {
         self.gateway
             .update(|table| table.watch(self.id, grant, name.clone(), Call::Ignored));
+    }
+
+    pub(crate) fn count_traffic(&self, traffic: ClientTraffic) {
+        self.gateway
+            .table
+            .borrow_mut()
+            .count_traffic(self.id, traffic);
     }
 
     /// Ends a subscription.

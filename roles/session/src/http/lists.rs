@@ -193,7 +193,7 @@ async fn stream_events(
             Some(Some(list)) => list,
             Some(None) => return,
             None => {
-                sink.send(COMMENT).await;
+                subscription.send(sink, COMMENT).await;
                 continue;
             }
         };
@@ -202,15 +202,16 @@ async fn stream_events(
         previous = is_short.then(|| list.json.clone());
         // The list is empty if it exceeds its limit. The comment makes the head of the response go out.
         if known.take() == Some(list.version.number()) || list.json.is_empty() {
-            sink.send(COMMENT).await;
+            subscription.send(sink, COMMENT).await;
         } else if is_short {
-            sink.send(caches.in_use().event(before.as_ref(), &list))
+            subscription
+                .send(sink, caches.in_use().event(before.as_ref(), &list))
                 .await;
         } else {
             // A long list is not copied.
-            sink.send(event_head("list", &list)).await;
-            sink.send(list.json).await;
-            sink.send(Bytes::from_static(b"\n\n")).await;
+            subscription.send(sink, event_head("list", &list)).await;
+            subscription.send(sink, list.json).await;
+            subscription.send(sink, Bytes::from_static(b"\n\n")).await;
         }
         // Until the client has read the event, newer versions replace each other in the session.
         drop(before);

@@ -5,8 +5,11 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
+use bytes::Bytes;
 use rollcall_core::gateway::Grant;
 use rollcall_core::gateway_table::ClientKind;
+use rollcall_core::model::traffic::ClientTraffic;
+use rollcall_io::http::Sink;
 
 use super::unavailable;
 use crate::gateway::{Endpoints, Gateway, HttpError, ListSink, ListUpdate, ListWatcher};
@@ -81,6 +84,12 @@ impl RequestSubscription {
             Poll::Pending
         })
         .await
+    }
+
+    /// Sends a piece of an event stream, and counts it.
+    pub(super) async fn send(&self, sink: &mut Sink, piece: Bytes) {
+        self.watcher.count_traffic(ClientTraffic::sent(piece.len()));
+        sink.send(piece).await;
     }
 
     /// Acknowledges the push `number`, so that the session sends the next version.

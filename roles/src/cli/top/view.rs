@@ -197,6 +197,9 @@ impl StatsInterval {
                 format!("{} pushes", self.rate(|it| it.pushes_sent)),
             ),
         ];
+        if now.connections_v1 > 0 {
+            counts.insert(2, count("/v1 clients", now.connections_v1, String::new()));
+        }
         if dns_queries(now) > 0 {
             let queries = format!("{} queries", self.rate(dns_queries));
             counts.push(count("DNS names", now.dns_names, queries));

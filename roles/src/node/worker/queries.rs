@@ -1,6 +1,7 @@
 //! Answers admin queries on a data core: one per turn, after the output to clients is flushed.
 
 use rollcall_base::runtime::messages::ToControl;
+use rollcall_core::gateway::Protocol;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::query::{Query, QueryResult};
 use rollcall_core::session::queries::TransportInfo;
@@ -43,15 +44,18 @@ impl Worker {
         }
         let net = std::cell::RefCell::new(&mut frontends.bolt);
         let facts = |connect_id: ConnectId| {
-            if connect_id.is_gateway() {
-                return frontends.apis.gateway.connection_details(connect_id);
-            }
-            let facts = net.borrow_mut().snapshot(connect_id);
-            facts.map_or_else(TransportInfo::default, |facts| TransportInfo {
-                received_bytes: facts.bytes_in,
-                sent_bytes: facts.bytes_out,
-                ..TransportInfo::default()
-            })
+            let mut info = if connect_id.is_gateway() {
+                frontends.apis.gateway.connection_details(connect_id)
+            } else {
+                TransportInfo::default()
+            };
+            let of_sockets = match info.protocol {
+                None => net.borrow_mut().traffic_of(connect_id),
+                Some(Protocol::Dns) => frontends.dns.as_ref().map(|it| it.traffic()),
+                Some(_) => frontends.apis.nacos.traffic_of(connect_id),
+            };
+            info.traffic = of_sockets.unwrap_or(info.traffic);
+            info
         };
         let answer = handler.engine.session().query(query, facts);
         match answer.expect("either the data role or the session role answers every query") {
@@ -71,6 +75,7 @@ impl Worker {
         self.frontends.apis.nacos.add_traffic_stats(&mut stats);
         rollcall_io::http::report_traffic(&mut stats);
         self.frontends.apis.gateway.add_config_stats(&mut stats);
+        self.frontends.apis.gateway.count_connections(&mut stats);
         stats.memory_connections += self.frontends.apis.gateway.memory_bytes() as u64;
         stats.nacos_refused = self.frontends.apis.gateway.refused();
         if let Some(dns) = &self.frontends.dns {
