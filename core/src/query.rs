@@ -131,6 +131,11 @@ pub enum Query {
     Names(Arc<names::NameQuery>),
     /// The clients that listen to a configuration entry. Returns [`QueryResult::Listeners`].
     Listeners(Arc<ConfigKey>),
+    /// Like [`Query::Datums`], without those that exist only because they were read.
+    Services {
+        /// The start of the page.
+        after: PageCursor,
+    },
 }
 
 /// A one-time operator command for the cores of this node. It is not stored.
@@ -324,7 +329,7 @@ pub struct CoreCounts {
     pub subscribers: u64,
     /// Configurators, counted by the socket's core.
     pub configurators: u64,
-    /// Datums that this core owns, including empty ones.
+    /// Datums that this core owns and that have had a publisher.
     pub datums: u64,
     /// Publishers in the datums that this core owns.
     pub stored_publishers: u64,
@@ -441,6 +446,9 @@ pub struct SubscribedRow {
     pub data_info_id: DataInfoId,
     /// The number of clients. A client with several scopes counts once for each.
     pub clients: u64,
+    /// The only client is the DNS cache, which subscribes to every name that is looked up.
+    #[serde(default)]
+    pub is_lookup: bool,
 }
 
 /// A configurator.

@@ -146,7 +146,7 @@ stats! {
         Gauge "subscribers" { subscribers }
         /// Configurators (subscriptions to persistent data) registered by clients of this node.
         Gauge "configurators" { configurators }
-        /// Services stored by this node's data role, including empty ones and replicas.
+        /// Services stored by this node's data role, including replicas and those that have recently lost their last publisher.
         Gauge "datums" { datums }
         /// Publishers stored by this node's data role, including replicas.
         Gauge "stored_publishers" { stored_publishers }

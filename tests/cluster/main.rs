@@ -45,6 +45,7 @@ mod metadata;
 mod moves;
 mod nacos;
 mod nacos_tools;
+mod observability;
 mod overrides;
 mod placement;
 mod pushes;

@@ -36,6 +36,8 @@ pub struct Datum {
     pub(super) awaited_count: u32,
     /// The datum had awaited publishers, and none is left.
     pub(super) has_recovered: bool,
+    /// It has had a publisher in this process. Any other datum only holds a version for readers.
+    pub(super) is_service: bool,
     /// The length of the longest list seen at a recent connection close, and when that was.
     pub(super) peak_len: u32,
     pub(super) peak_at: Instant,
@@ -76,6 +78,7 @@ impl Default for Datum {
             expires_at: None,
             awaited_count: 0,
             has_recovered: false,
+            is_service: false,
             peak_len: 0,
             peak_at: Instant::default(),
             extras: None,

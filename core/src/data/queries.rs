@@ -41,7 +41,10 @@ impl Data {
                 let datum = datums.get(data_info_id);
                 QueryResult::Datum(datum.map(|datum| datum_row(data_info_id, datum)))
             }
-            Query::Datums { after } => QueryResult::Datums(datum_rows(datums, after)),
+            Query::Datums { after } => QueryResult::Datums(datum_rows(datums, after, |_| true)),
+            Query::Services { after } => {
+                QueryResult::Datums(datum_rows(datums, after, |it| it.is_service))
+            }
             Query::StoredPublishers { selection, after } => {
                 QueryResult::Publishers(match selection {
                     Selection::DataInfoId(wanted) => publishers_of(datums, wanted, after),
@@ -113,7 +116,8 @@ impl Data {
             .recent_changes
             .busiest(now, &self.state.datums)
             .into_iter();
-        let matching = busy.filter(|it| contains_ignoring_case(it.id.data_id(), name_part));
+        let matching = busy
+            .filter(|it| it.datum.is_service && contains_ignoring_case(it.id.data_id(), name_part));
         let rows = matching.take(limits::BUSIEST_MAX).map(|it| BusyRow {
             datum: datum_row(it.id, it.datum),
             changes_per_second: it.rate,
@@ -123,7 +127,7 @@ impl Data {
 
     /// Fills in this shard's counts.
     pub fn count(&self, counts: &mut CoreCounts) {
-        counts.datums = self.state.datums.len() as u64;
+        counts.datums = self.state.datums.service_count() as u64;
         counts.stored_publishers = self.state.stored.count as u64;
         counts.awaiting_publishers = self.awaited_count() as u64;
     }
@@ -140,7 +144,7 @@ impl Data {
     pub fn refresh_stats(&mut self) -> &Stats {
         let state = &mut self.state;
         let stats = &mut state.stats;
-        stats.datums = state.datums.len() as u64;
+        stats.datums = state.datums.service_count() as u64;
         stats.stored_publishers = state.stored.count as u64;
         stats.memory_publishers =
             (state.stored.record_bytes() + state.stored.list_entry_bytes()) as u64;
@@ -165,7 +169,11 @@ impl Data {
     }
 }
 
-fn datum_rows(datums: &DatumStore, after: &PageCursor) -> ResultPage<DatumRow> {
+fn datum_rows(
+    datums: &DatumStore,
+    after: &PageCursor,
+    is_selected: fn(&Datum) -> bool,
+) -> ResultPage<DatumRow> {
     let (start, _) = after.position();
     let mut page = PageBuilder::default();
     for (index, entry) in datums.entries_from(start) {
@@ -173,7 +181,7 @@ fn datum_rows(datums: &DatumStore, after: &PageCursor) -> ResultPage<DatumRow> {
             return page.finish(Some(PageCursor::at(index)));
         }
         page.count_scanned();
-        if let Some((id, datum)) = entry {
+        if let Some((id, datum)) = entry.filter(|(_, it)| is_selected(it)) {
             page.add(datum_row(id, datum));
         }
     }

@@ -20,6 +20,8 @@ use super::directory::Directory;
 pub(super) struct DatumStore {
     indexes: SeededMap<DataInfoId, usize>,
     datums: Slab<(DataInfoId, Datum)>,
+    /// The number of datums that are services.
+    service_count: usize,
     /// The index by slot. Only a cluster needs it, to move and replicate slots.
     by_slot: Option<Box<DatumSlotIndex>>,
     /// `None` until a query needs them.
@@ -46,6 +48,7 @@ impl DatumStore {
         Self {
             indexes: seed.map(),
             datums: Slab::new(),
+            service_count: 0,
             by_slot: None,
             lookups: None,
         }
@@ -190,6 +193,11 @@ impl DatumStore {
 
     /// The datum with this id. If there is none, inserts an empty one that was never published.
     pub(super) fn get_or_insert(&mut self, id: &DataInfoId) -> &mut Datum {
+        self.get_for_write(id, false)
+    }
+
+    /// Like `get_or_insert`. A datum that `gets_publisher` counts as a service from then on.
+    pub(super) fn get_for_write(&mut self, id: &DataInfoId, gets_publisher: bool) -> &mut Datum {
         let index = match self.indexes.get(id) {
             Some(&index) => index,
             None => {
@@ -201,7 +209,24 @@ impl DatumStore {
                 index
             }
         };
-        &mut self.datums[index].1
+        let datum = &mut self.datums[index].1;
+        if !datum.is_service && gets_publisher {
+            datum.is_service = true;
+            self.service_count += 1;
+        }
+        datum
+    }
+
+    /// Stores a datum from the journal.
+    pub(super) fn restore(&mut self, id: &DataInfoId, mut datum: Datum) {
+        let stored = self.get_for_write(id, !datum.publishers().is_empty());
+        datum.is_service = stored.is_service;
+        *stored = datum;
+    }
+
+    /// The number of datums, without those that exist only because they were read.
+    pub(super) fn service_count(&self) -> usize {
+        self.service_count
     }
 
     pub(super) fn remove(&mut self, id: &DataInfoId) -> Option<Datum> {
@@ -214,6 +239,7 @@ impl DatumStore {
             lookups.directory.iter_mut().for_each(|it| it.set(id, None));
         }
         let (_, datum) = self.datums.remove(index);
+        self.service_count -= usize::from(datum.is_service);
         Some(datum)
     }
 
@@ -270,6 +296,22 @@ mod tests {
 
     fn id(number: usize) -> DataInfoId {
         DataInfoId::new(&format!("service-{number}"), "", "")
+    }
+
+    #[test]
+    fn only_a_publisher_makes_a_datum_a_service() {
+        let mut datums = DatumStore::new(Seed(1));
+        datums.get_or_insert(&id(1));
+        datums.restore(&id(2), Datum::default());
+        assert_eq!(datums.service_count(), 0);
+
+        datums.get_for_write(&id(1), true);
+        datums.get_for_write(&id(1), true);
+        datums.remove(&id(2));
+        assert_eq!(datums.service_count(), 1);
+
+        datums.remove(&id(1));
+        assert_eq!(datums.service_count(), 0);
     }
 
     #[test]

@@ -197,7 +197,7 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             tombstone =
                 tombstone.max(removed.filter(|it| it.is_later_version_of(publisher.precedence)));
         }
-        let datum = self.state.datums.get_or_insert(&data_info_id);
+        let datum = self.state.datums.get_for_write(&data_info_id, true);
         if check_capacity
             && let Err(bound) =
                 datum.check_capacity(&data_info_id, &publisher, &self.state.capacity)

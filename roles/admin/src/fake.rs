@@ -304,7 +304,7 @@ impl FakeNode {
                     .find(|datum| datum.data_info_id == data_info_id)
                     .cloned(),
             ),
-            Query::Datums { after } => {
+            Query::Datums { after } | Query::Services { after } => {
                 QueryResult::Datums(self.slice(&core.datums, after, |_| true))
             }
             Query::Connections { address, after } => {
@@ -396,6 +396,7 @@ impl FakeCore {
 
     fn subscribed(&self) -> Vec<SubscribedRow> {
         let rows = self.subscribers.iter().map(|row| SubscribedRow {
+            is_lookup: false,
             data_info_id: row.registration.data_info_id.clone(),
             clients: 1,
         });

@@ -1,7 +1,8 @@
 //! The Nacos instance API changes instances of every protocol.
 
+use rollcall_tests::access::Key;
 use rollcall_tests::grpc::NacosGrpcClient;
-use rollcall_tests::{Registration, Rollcall, eventually};
+use rollcall_tests::{Registration, Rollcall, eventually, http};
 use serde_json::{Value as Json, json};
 
 use super::client::HttpClient;
@@ -93,6 +94,27 @@ fn a_batch_edits_the_metadata_of_all_or_some_instances() {
         client.status("PUT", batch, "metadata=a%3D1&instances=x"),
         400
     );
+}
+
+#[test]
+fn a_batch_needs_the_same_rights_as_a_single_update() {
+    let node = node(1);
+    let owner = Key::add(&node, "owner", &["--publish", "shop"]);
+    let reader = Key::add(&node, "reader", &["--subscribe", "shop"]);
+    let operator = Key::add(&node, "ops", &["--may", "operate"]);
+    let send = |key: &Key, method, route| {
+        let path = format!("/nacos/v1/ns/{route}?serviceName=shop&{ADDRESS}&metadata=a%3D1");
+        http::request_with(node.nacos(), method, &path, &key.bearer())
+    };
+    assert_eq!(send(&owner, "POST", "instance").status, 200);
+
+    assert_eq!(send(&reader, "PUT", "instance").status, 403);
+    assert_eq!(send(&operator, "PUT", "instance").status, 200);
+    for method in ["PUT", "DELETE"] {
+        assert_eq!(send(&reader, method, "instance/metadata/batch").status, 403);
+        let reply = send(&operator, method, "instance/metadata/batch");
+        assert!(reply.body.contains("10.0.0.7:80"), "{reply:?}");
+    }
 }
 
 #[test]

@@ -34,7 +34,7 @@ impl<'a> ReplicaWriter<'a> {
     fn write(&mut self, now: Instant, step: ReplicationEntry, changed_at: Option<Now>) {
         let (state, id, version) = (&mut *self.state, &step.data_info_id, step.version);
         state.versions.raise(version);
-        let datum = state.datums.get_or_insert(id);
+        let datum = state.datums.get_for_write(id, step.registration.is_some());
         // An empty service may never get a publisher record. If it were unknown after a restart,
         // it would get a version that subscribers ignore.
         if datum.publishers().is_empty() && version > datum.version() {

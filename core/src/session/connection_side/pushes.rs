@@ -163,6 +163,14 @@ impl PushScheduler {
         topic.map_or(0, |topic| self.topics[topic.position()].groups.len())
     }
 
+    /// The connection that subscribes to a topic, if there is exactly one.
+    pub(super) fn only_client_of(&self, key: &TopicKey) -> Option<ConnectionIndex> {
+        match self.topics[self.by_key.get(key)?.position()].groups[..] {
+            [group] => Some(self.groups[group.position()].connection),
+            _ => None,
+        }
+    }
+
     /// The numbers of subscribers and configurators.
     pub(super) fn totals(&self) -> SubscriberTotals {
         self.totals

@@ -52,7 +52,9 @@ impl ConnectionQueries<'_> {
                 };
                 QueryResult::Subscribers(self.subscriptions(selection, after, false, row))
             }
-            Query::Subscribed { after } => QueryResult::Subscribed(self.subscribed(after)),
+            Query::Subscribed { after } => {
+                QueryResult::Subscribed(self.subscribed(after, transport_info))
+            }
             Query::Configurators { selection, after } => {
                 let row = |registration, _, _| ConfiguratorRow { registration };
                 QueryResult::Configurators(self.subscriptions(selection, after, true, row))
@@ -161,11 +163,20 @@ impl ConnectionQueries<'_> {
         let rows = topics.iter().map(|key| SubscribedRow {
             data_info_id: key.data_info_id.clone(),
             clients: self.pushes.clients_of(key) as u64,
+            is_lookup: false,
         });
         rows.filter(|row| row.clients > 0).collect()
     }
 
-    fn subscribed(&self, after: &PageCursor) -> ResultPage<SubscribedRow> {
+    fn subscribed(
+        &self,
+        after: &PageCursor,
+        transport_info: impl Fn(ConnectId) -> TransportInfo,
+    ) -> ResultPage<SubscribedRow> {
+        let is_dns = |connection| {
+            let id = self.connections.get(connection).connect_id;
+            transport_info(id).protocol == Some(gateway::Protocol::Dns)
+        };
         let (start, _) = after.position();
         let mut page = PageBuilder::default();
         for (position, topic) in self.pushes.topics_from(start) {
@@ -177,6 +188,8 @@ impl ConnectionQueries<'_> {
                 page.add(SubscribedRow {
                     data_info_id: key.data_info_id.clone(),
                     clients: clients as u64,
+                    is_lookup: key.projection == topic::Projection::Json
+                        && self.pushes.only_client_of(key).is_some_and(is_dns),
                 });
             }
         }

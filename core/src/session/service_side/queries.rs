@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::limits;
 use crate::model::clients::ClientSelector;
 use crate::model::names::DataInfoId;
-use crate::query::topic::TopicKey;
+use crate::query::topic::{Projection, TopicKey};
 use crate::query::{
     DataInfoIdRow, PageBuilder, PageCursor, Query, QueryResult, ResultPage, Selection,
     SharedPublisher,
@@ -100,12 +100,26 @@ impl ServiceQueries<'_> {
                 }));
             }
             page.count_scanned();
-            page.add(DataInfoIdRow {
-                data_info_id: id.clone(),
-                publishers: self.registrations.count_of(id) as u64,
-            });
+            let publishers = self.registrations.count_of(id) as u64;
+            if publishers > 0 || self.has_subscribers(id) {
+                page.add(DataInfoIdRow {
+                    data_info_id: id.clone(),
+                    publishers,
+                });
+            }
         }
         page.finish(None)
+    }
+
+    /// A service stays watched after a lookup, and DNS follows the JSON list of any name.
+    fn has_subscribers(&self, id: &DataInfoId) -> bool {
+        let exists = self
+            .interests
+            .publishers(id)
+            .is_some_and(|it| !it.is_empty());
+        self.interests
+            .projections_of(id)
+            .any(|it| exists || *it != Projection::Json)
     }
 
     fn topics(&self, of: &[DataInfoId]) -> Vec<TopicKey> {

@@ -12,6 +12,7 @@ use rollcall_core::cluster::slots::SlotRow;
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::publisher::Publisher;
+use rollcall_core::model::version::DatumVersion;
 use rollcall_core::query::{DatumRow, PageCursor, PublisherRow, Query, Selection, SharedPublisher};
 use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
@@ -65,10 +66,15 @@ pub(crate) async fn datum(
             reply::json(&datum)
         });
     }
-    match gather::find_datum(&**node, &id).await? {
+    match gather::find_datum(&**node, &id).await?.filter(has_version) {
         Some(datum) => write_datum(node, datum, call.may_see_ids(), format).await,
         None => Ok(absent()),
     }
+}
+
+/// A lookup of an unknown service leaves a datum without a version.
+fn has_version(datum: &DatumRow) -> bool {
+    datum.publishers > 0 || datum.version > DatumVersion::UNKNOWN.wire()
 }
 
 /// Fetches a datum that other nodes store from the first of them that responds.
@@ -98,7 +104,7 @@ pub(crate) async fn local_datum(
     node: &Rc<dyn AdminNode>,
     id: &DataInfoId,
 ) -> Result<HttpResponse, ApiError> {
-    match gather::find_datum(&**node, id).await? {
+    match gather::find_datum(&**node, id).await?.filter(has_version) {
         Some(datum) => write_datum(node, datum, true, SofaFormat::V5).await,
         None => Ok(reply::json(&json!({}))),
     }
@@ -347,7 +353,7 @@ pub(crate) async fn sizes(node: &dyn AdminNode) -> Result<HttpResponse, ApiError
 pub(crate) async fn summary(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
     JsonStream::respond(node, async |out| {
         out.raw("{").await;
-        let query = |after| Query::Datums { after };
+        let query = |after| Query::Services { after };
         let write = async |out: &mut JsonStream, row: DatumRow| {
             out.value(&row.data_info_id.to_string()).await;
             out.raw(&format!(":{}", row.publishers)).await;
@@ -364,7 +370,7 @@ pub(crate) async fn summary(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, Ap
 pub(crate) async fn data_info_ids(node: &Rc<dyn AdminNode>) -> Result<HttpResponse, ApiError> {
     let data_center = node.facts().data_center;
     JsonStream::respond(node, async move |out| {
-        let query = |after| Query::Datums { after };
+        let query = |after| Query::Services { after };
         let write = async |out: &mut JsonStream, row: DatumRow| {
             out.value(&format!(
                 "{data_center},{},{}",

@@ -252,6 +252,10 @@ impl<'a> ServiceListing<'a> {
                 datum.data_info_id
             }
             ScanRow::Subscribed(row) => {
+                let is_empty = |it: &FoundService| it.summary.publishers == 0;
+                if row.is_lookup && found.get(&key(&row.data_info_id)).is_none_or(is_empty) {
+                    return Ok(());
+                }
                 summary.clients = row.clients;
                 row.data_info_id
             }

@@ -108,7 +108,9 @@ pub(crate) async fn local_services(
             clients: row.clients,
             ..ServiceSummary::default()
         };
-        add(&row.data_info_id, summary);
+        if !row.is_lookup {
+            add(&row.data_info_id, summary);
+        }
         Ok(())
     })
     .await?;
