@@ -304,6 +304,24 @@ fn lost_completions_abort_all_connections() {
 }
 
 #[test]
+fn a_keepalive_timeout_and_a_refusal_while_stopping_have_their_own_reasons() {
+    let mut table = TestTable::new();
+    table.connects();
+    let key = table.net.key(table.service.opened[0]).expect("open");
+
+    table
+        .net
+        .on_broken(key, &std::io::ErrorKind::TimedOut.into());
+    table.turn(limits::CATCH_UP_QUIET);
+    table.net.stop_accepting();
+    table.connects();
+
+    assert_eq!(table.service.closed[0].1, SocketEndedBy::Unreachable);
+    let traffic = table.net.traffic();
+    assert_eq!((traffic.refused_draining, traffic.refused), (1, 0));
+}
+
+#[test]
 fn a_close_reported_in_the_stalled_turn_is_deferred_too() {
     let mut table = TestTable::new();
     table.connects();

@@ -3,6 +3,7 @@
 mod digest;
 mod registrations;
 
+use rollcall_admin::console::figures;
 use rollcall_admin::{Registration, RegistrationList, ServiceEntry};
 use rollcall_core::model::names::DataInfoId;
 use serde::Deserialize;
@@ -40,6 +41,8 @@ struct ParsedConnection {
     publishers: u64,
     subscribers: u64,
     watchers: u64,
+    received_bytes: u64,
+    sent_bytes: u64,
     node: Option<String>,
 }
 
@@ -261,6 +264,8 @@ fn client_table(clients: Vec<ParsedConnection>) -> Output {
         "SUBSCRIBERS",
         "WATCHERS",
         if has_nodes { "NODE" } else { "" },
+        "RECEIVED",
+        "SENT",
     ];
     let rows = clients.into_iter().map(|it| {
         [
@@ -272,6 +277,8 @@ fn client_table(clients: Vec<ParsedConnection>) -> Output {
             it.subscribers.to_string(),
             it.watchers.to_string(),
             it.node.unwrap_or_default(),
+            figures::bytes(it.received_bytes),
+            figures::bytes(it.sent_bytes),
         ]
     });
     table(head, rows)
