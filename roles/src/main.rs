@@ -17,7 +17,8 @@ use rollcall::cli::error::Error;
 use rollcall::cli::output::{Output, report};
 use rollcall::cli::shell::{self, Nodes};
 use rollcall::cli::{
-    backup, check_config, completion, demo, import_nacos, journal, sofaregistry, status, top,
+    backup, check_config, completion, demo, ignored_flags, import_nacos, journal, sofaregistry,
+    status, top,
 };
 use rollcall::node;
 use rollcall_base::runtime::exit::Exit;
@@ -63,6 +64,9 @@ fn run() -> Result<(), Error> {
         }
         parsed => parsed?,
     };
+    if let Some(command) = &args.command {
+        ignored_flags::check_local(command, &args.flags);
+    }
     run_command(args)
 }
 
@@ -209,9 +213,10 @@ fn run_client_command(flags: Flags, subcommand: ClientCommand) -> Result<(), Err
         ClientCommand::Clients { json, node } => print(open_session(flags, node)?.clients(json)?),
         ClientCommand::Who {
             address,
+            scope,
             json,
             node,
-        } => print(open_session(flags, node)?.who(&address, json)?),
+        } => print(open_session(flags, node)?.who(&address, &scope, json)?),
         ClientCommand::List { search, node } => print(open_session(flags, node)?.list(&search)?),
     }
 }

@@ -55,6 +55,7 @@ mod replication;
 mod restart;
 mod runtime;
 mod rust_client;
+mod selection;
 mod separate_roles;
 mod slow_links;
 mod slow_raft;

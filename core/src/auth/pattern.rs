@@ -53,8 +53,24 @@ impl Pattern {
 
     /// Returns whether the pattern can match something in a namespace.
     pub fn reaches_namespace(&self, namespace: &str) -> bool {
-        let part = self.0.split(SEPARATOR).nth(1);
-        part.is_none_or(|part| matches(part, namespace))
+        self.namespace().is_none_or(|part| matches(part, namespace))
+    }
+
+    /// Returns the part for the namespace, if there is one.
+    pub fn namespace(&self) -> Option<&str> {
+        self.0.split(SEPARATOR).nth(1)
+    }
+
+    /// Returns the pattern for the same names and groups in one namespace.
+    #[must_use]
+    pub fn in_namespace(&self, namespace: &str) -> Self {
+        let parts = self.0.split(SEPARATOR);
+        let parts = parts
+            .clone()
+            .take(1)
+            .chain([namespace])
+            .chain(parts.skip(2));
+        Self(Vec::from_iter(parts).join(SEPARATOR).into())
     }
 }
 

@@ -11,6 +11,7 @@ pub mod log;
 pub mod memory_shares;
 pub mod messages;
 mod nacos_tokens;
+pub mod near_matches;
 pub mod node_guard;
 pub mod passwords;
 pub mod port_hint;

@@ -2,7 +2,7 @@
 //! library.
 //!
 //! It is served on the Nacos HTTP port and on the session role's admin port. Parameters come only
-//! from the query, and every route accepts `?group=` and `?instanceId=`.
+//! from the query, and every route accepts `?group=`, and `?namespace=` or `?instanceId=`.
 //!
 //! ```text
 //! GET    /v1/services                        list service names
@@ -28,7 +28,9 @@ mod subscription;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use hyper::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING};
+use hyper::header::{
+    CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, TRANSFER_ENCODING, WARNING,
+};
 use hyper::{Method, StatusCode};
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::http::params::Params;
@@ -56,6 +58,19 @@ pub(super) struct V1Call {
     route: V1Route,
     query: V1Query,
     caller: Caller,
+}
+
+impl V1Call {
+    /// Adds a warning to the response if a parameter had no effect.
+    pub(super) fn warn_of_ignored(&self, method: &Method, response: &mut HttpResponse) {
+        let headers = response.headers_mut();
+        let is_stream = headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|it| it == lists::EVENT_STREAM);
+        if let Some(warning) = self.query.warning(self.route.parameters(method, is_stream)) {
+            headers.insert(WARNING, warning);
+        }
+    }
 }
 
 /// The `/v1` API of one core.
@@ -108,9 +123,10 @@ impl HttpApi {
         match (&call.route, request.head.method.as_str()) {
             (V1Route::OpenApi, _) => Ok(reply::typed(reply::JSON, OPENAPI_JSON)),
             (V1Route::Services, _) => {
+                let (instance_id, group) = query.scope()?;
                 let group = NacosService {
-                    namespace: query.name("instanceId")?.to_owned(),
-                    group: query.name("group")?.to_owned(),
+                    namespace: instance_id.to_owned(),
+                    group: group.to_owned(),
                     name: String::new(),
                 };
                 let (_, names) = gateway.list_services(caller, &group, usize::MAX).await?;

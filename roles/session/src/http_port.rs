@@ -281,13 +281,16 @@ impl HttpService for HttpPort {
             request.head.method = Method::GET;
         }
         let is_nacos = matches!(destination, Destination::Nacos(_));
-        let result = match destination {
-            Destination::V1(call) => self.http.handle(&call, &request).await,
-            Destination::Nacos(path) => self.call_nacos(&path, &request).await,
-            Destination::AdminPort(path) => Ok(self.redirect_to_admin(&path, &request)),
+        let result = match &destination {
+            Destination::V1(call) => self.http.handle(call, &request).await,
+            Destination::Nacos(path) => self.call_nacos(path, &request).await,
+            Destination::AdminPort(path) => Ok(self.redirect_to_admin(path, &request)),
             Destination::Console => Ok(self.redirect_to_console(&request)),
         };
         let mut response = result.unwrap_or_else(|it| self.refuse(&request.head, request.peer, it));
+        if let Destination::V1(call) = &destination {
+            call.warn_of_ignored(&request.head.method, &mut response);
+        }
         if is_nacos
             && response.status() == StatusCode::NOT_FOUND
             && !request.head.uri.path().starts_with(context_path::STANDARD)

@@ -238,6 +238,9 @@ impl CommandClient {
     pub fn keys(&self) -> Result<Output, StatusError> {
         let json = self.request("GET", "/api/access", "")?;
         let keys: Vec<Value> = self.parse(&json)?;
+        if keys.is_empty() {
+            warn("there are no access keys");
+        }
         if keys.iter().all(|key| key["accessKey"].is_string()) {
             Ok(Output::json(&json))
         } else {

@@ -10,6 +10,7 @@ mod import_nacos;
 mod instance;
 pub mod manual;
 mod period;
+mod services;
 mod topics;
 
 use std::ffi::OsString;
@@ -35,6 +36,7 @@ pub use history::HistoryArgs;
 pub use import_nacos::ImportNacosArgs;
 pub use instance::{InstanceArgs, InstanceCommand, OverrideArgs};
 pub use period::PeriodEnd;
+pub use services::{ScopeArgs, ServiceListArgs, ServiceName};
 
 /// The parsed command line.
 #[derive(Debug, Parser)]
@@ -343,6 +345,9 @@ pub enum ClientCommand {
         /// Published or client address: HOST, HOST:PORT, or a prefix that ends with a dot
         #[arg(value_name = "ADDRESS")]
         address: String,
+        /// The namespace and the group
+        #[command(flatten)]
+        scope: ScopeArgs,
         /// Print the result as JSON
         #[arg(long)]
         json: bool,
@@ -559,45 +564,6 @@ pub enum MetaSubcommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-}
-
-/// The arguments that identify a service.
-#[derive(Args, Clone, Debug, PartialEq, Eq)]
-pub struct ServiceName {
-    /// Service name (dataId), such as com.example.Echo
-    #[arg(value_name = "SERVICE")]
-    pub service: String,
-    /// Service group [default: DEFAULT_GROUP]
-    #[arg(long, default_value = "", hide_default_value = true)]
-    pub group: String,
-    /// Instance id (tenant) of the service [default: DEFAULT_INSTANCE_ID]
-    #[arg(long, default_value = "", hide_default_value = true)]
-    pub instance_id: String,
-}
-
-/// The arguments of `rollcall list`.
-#[derive(Args, Clone, Debug, PartialEq, Eq)]
-pub struct ServiceListArgs {
-    /// Only this group
-    #[arg(long, default_value = "", hide_default_value = true)]
-    pub group: String,
-    /// Only this instance id (Nacos namespace)
-    #[arg(long, default_value = "", hide_default_value = true)]
-    pub instance_id: String,
-    /// Only services whose names contain TEXT
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        hide_default_value = true
-    )]
-    pub named: String,
-    /// Only services with a provider at HOST or HOST:PORT
-    #[arg(long, default_value = "", hide_default_value = true)]
-    pub address: String,
-    /// Print the services as JSON, with their counts
-    #[arg(long)]
-    pub json: bool,
 }
 
 /// The node for a command that by default uses the session HTTP port.

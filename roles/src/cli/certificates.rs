@@ -17,6 +17,7 @@ use rcgen::{
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, RevokedCertParams, SerialNumber,
 };
+use rollcall_base::runtime::near_matches;
 use rollcall_base::runtime::printable::printable;
 use rollcall_core::encoding::pem;
 use rollcall_io::clock::Clock;
@@ -164,6 +165,9 @@ impl CertificateFolder {
         let earlier = IssuedCertificate::read(&self.file(name, "pem"));
         let is_renewal = earlier.is_ok_and(|it| !ledger.is_revoked(&it.serial));
         self.issue(name, holder, hosts)?;
+        if holder != CertificateKind::Node && !hosts.is_empty() {
+            warn("--hosts has no effect without --for node");
+        }
         if holder == CertificateKind::Operator {
             warn(&format!(
                 "the certificate {name} gives full admin access to its holder"
@@ -236,8 +240,19 @@ impl CertificateFolder {
         let is_node_name = of_node.is_some() || self.ledger(NODES)?.has_issued(name);
         if current.is_none() && !is_node_name && !anyway && !self.ledger(CLIENTS)?.has_issued(name)
         {
+            let files = file.parent().and_then(|it| it.read_dir().ok());
+            let names = files.into_iter().flatten().filter_map(|it| {
+                Some(
+                    it.ok()?
+                        .file_name()
+                        .to_str()?
+                        .strip_suffix(".pem")?
+                        .to_owned(),
+                )
+            });
+            let near = near_matches::among(name, names);
             return Err(CertificateError::Invalid(format!(
-                "{} does not exist, and the directory has no record of {name:?}; check the name and --folder, or pass --anyway",
+                "{} does not exist, and the directory has no record of {name:?}{near}; check the name and --folder, or pass --anyway",
                 file.display()
             )));
         }

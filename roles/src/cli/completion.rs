@@ -150,11 +150,11 @@ fn command_with_completers(
     let config = config.or_else(|| std::env::var_os("ROLLCALL_CONFIG").map(PathBuf::from));
     let query = NameQuery {
         http: value_of(words, "--http").or_else(|| std::env::var(HTTP_VARIABLE).ok()),
-        namespace: value_of(words, "--namespace"),
         service: ServiceName {
             service: instance_service(words).unwrap_or_default(),
             group: value_of(words, "--group").unwrap_or_default(),
-            instance_id: value_of(words, "--instance-id").unwrap_or_default(),
+            instance_id: value_of(words, "--instance-id"),
+            namespace: value_of(words, "--namespace"),
         },
         config: Arc::new(move || load(config.clone())),
     };
@@ -209,7 +209,6 @@ fn instance_service(words: &[OsString]) -> Option<String> {
 #[derive(Clone)]
 struct NameQuery {
     http: Option<String>,
-    namespace: Option<String>,
     service: ServiceName,
     config: Arc<dyn Fn() -> Option<Config> + Send + Sync>,
 }
@@ -239,9 +238,7 @@ impl NameQuery {
         let nodes = connect::clients(self.http.as_slice(), &(self.config)()?, listener);
         let client = nodes.into_iter().next()?;
         let names = match names {
-            NameKind::Services => client
-                .services(&self.service.group)
-                .map(BTreeSet::from_iter),
+            NameKind::Services => client.services(&self.service.id()).map(BTreeSet::from_iter),
             NameKind::Instances => instance::fetch(&client, &self.service)
                 .map(|(instances, _)| instances.into_iter().map(|it| it.address).collect()),
             NameKind::Clients => client.addresses(prefix),
@@ -250,7 +247,11 @@ impl NameQuery {
                 nodes.map(|node| node.name).collect()
             }),
             NameKind::Configs => {
-                let namespace = self.namespace.as_deref().unwrap_or(DEFAULT_NAMESPACE);
+                let namespace = self
+                    .service
+                    .namespace
+                    .as_deref()
+                    .unwrap_or(DEFAULT_NAMESPACE);
                 let group = Some(&*self.service.group).filter(|it| !it.is_empty());
                 configs::data_ids(&client, namespace, group.unwrap_or(DEFAULT_GROUP), prefix)
                     .map(BTreeSet::from_iter)

@@ -23,6 +23,7 @@ use crate::cli::admin_commands::escaped;
 use crate::cli::args::{ConfigsCommand, EntryArgs, ListArgs, SetArgs};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
+use crate::cli::no_match::ScopedName;
 use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
@@ -128,7 +129,8 @@ fn request(
                     .iter()
                     .any(|it| why.starts_with(it)) =>
         {
-            Err(StatusError::Refused(why))
+            let wanted = ScopedName::entry(key.data_id(), key.namespace(), key.group());
+            Err(StatusError::Refused(why + &client.near_entries(&wanted)))
         }
         _ => response.accept(client, &path),
     }
@@ -253,6 +255,12 @@ fn list(client: &CommandClient, args: &ListArgs) -> Result<Output, StatusError> 
             return Err(client.unexpected("the list does not advance"));
         }
         after = page.next;
+    }
+    if configs.is_empty() {
+        let [namespace, group, named] = filters;
+        let wanted = ScopedName::entry(named, namespace, group);
+        let (scope, near) = (wanted.scope(), client.near_entries(&wanted));
+        warn(&format!("no configuration entry matches{scope}{near}"));
     }
     if args.json {
         let list = Value::Object(

@@ -14,6 +14,7 @@ use rollcall_core::encoding::saved_text::{trim, unquote};
 use crate::cli::args::Flags;
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
+use crate::cli::ignored_flags;
 use crate::cli::output::{report, warn};
 
 /// The configuration file of the package and the systemd unit.
@@ -91,6 +92,7 @@ pub fn open_all(
 ) -> Result<Vec<CommandClient>, Error> {
     let config = load_for_command(flags.clone())?;
     config.input_warnings.iter().for_each(|it| warn(it));
+    ignored_flags::check_remote(&flags, &locating_flags(http, &config, listener));
     let nodes = clients(http, &config, listener);
     let is_default = flags.config.is_none()
         && addresses(http).next().is_none()
@@ -155,6 +157,24 @@ fn with_port(entry: &str) -> String {
     } else {
         format!("{scheme}{at}")
     }
+}
+
+/// The flags that can determine the address of the node.
+fn locating_flags(http: &[String], config: &Config, listener: Listener) -> Vec<&'static str> {
+    let mut flags = match listener {
+        _ if addresses(http).next().is_some() => return Vec::new(),
+        Listener::Meta => vec!["--bind", "--meta-http"],
+        Listener::Session => vec!["--bind", "--session-http"],
+    };
+    if config.tls.http == TlsMode::Require {
+        flags.extend([
+            "--advertise",
+            "--cluster-advertise",
+            "--meta",
+            "--node-name",
+        ]);
+    }
+    flags
 }
 
 /// Where a program on a node's host reaches the node.

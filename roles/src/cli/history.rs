@@ -1,5 +1,6 @@
 //! `rollcall history`: prints when instances joined and left lists, and why.
 
+use rollcall_base::runtime::near_matches;
 use rollcall_core::model::names::DataInfoId;
 use serde::Deserialize;
 
@@ -7,6 +8,7 @@ use crate::cli::admin_commands::escaped;
 use crate::cli::args::HistoryArgs;
 use crate::cli::client::CommandClient;
 use crate::cli::instance::{Routes, request};
+use crate::cli::no_match::{ScopedName, first_hint};
 use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
@@ -47,6 +49,9 @@ impl HistoryArgs {
         if history.truncated {
             warn("older changes are omitted; raise --limit, or narrow the search with --until");
         }
+        if history.entries.is_empty() {
+            self.warn_of_no_match(client);
+        }
         if self.json {
             return Ok(Output::json(&json));
         }
@@ -59,11 +64,31 @@ impl HistoryArgs {
         Ok(table(head, history.entries.into_iter().map(row)))
     }
 
+    fn warn_of_no_match(&self, client: &CommandClient) {
+        let name = self.service.as_deref().unwrap_or_default();
+        let wanted = ScopedName::service(name, self.scope.instance_id(), &self.scope.group);
+        let near = first_hint(&[&|| self.near_clients(client).unwrap_or_default(), &|| {
+            client.near_services(&wanted)
+        }]);
+        warn(&format!("no change matches{}{near}", wanted.scope()));
+    }
+
+    /// The addresses and applications of other changes that resemble the wanted ones.
+    fn near_clients(&self, client: &CommandClient) -> Option<String> {
+        let mut wider = self.clone();
+        let wanted = wider.app.take().or_else(|| wider.address.take())?;
+        let history: ParsedHistory = client.parse(&wider.fetch(client).ok()?).ok()?;
+        let names = history.entries.iter().flat_map(|it| [&it.app, &it.address]);
+        Some(near_matches::among(&wanted, names))
+    }
+
     fn fetch(&self, client: &CommandClient) -> Result<String, StatusError> {
-        let mut query = format!("limit={}", self.limit);
+        let [group, instance_id] = [&*self.scope.group, self.scope.instance_id()].map(escaped);
+        let mut query = format!(
+            "limit={}&group={group}&instanceId={instance_id}",
+            self.limit
+        );
         for (name, value) in [
-            ("group", &self.group),
-            ("instanceId", &self.instance_id),
             ("address", &self.address),
             ("app", &self.app),
             ("since", &self.since),
@@ -82,7 +107,15 @@ impl HistoryArgs {
         let response = client.send("GET", &routes.admin.1, "")?;
         let lacks_credentials = response.status == 401 && client.token.is_none();
         if lacks_credentials || matches!(response.status, 403 | 404 | 501) {
-            return request(client, &routes, "");
+            let json = request(client, &routes, "")?;
+            if group.is_empty() || instance_id.is_empty() {
+                let id = DataInfoId::new("", self.scope.instance_id(), &self.scope.group);
+                let scope = ScopedName::from(&id).scope();
+                warn(&format!(
+                    "without an admin role, only changes{scope} are searched"
+                ));
+            }
+            return Ok(json);
         }
         response.accept(client, &routes.admin.1)
     }

@@ -6,12 +6,14 @@ mod registrations;
 use rollcall_admin::console::figures;
 use rollcall_admin::{Registration, RegistrationList, ServiceEntry};
 use rollcall_core::model::names::DataInfoId;
+use rollcall_core::query::contains_ignoring_case;
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::cli::admin_commands::escaped;
-use crate::cli::args::{ServiceListArgs, ServiceName};
+use crate::cli::args::{ScopeArgs, ServiceListArgs, ServiceName};
 use crate::cli::client::CommandClient;
+use crate::cli::no_match::{ScopedName, first_hint};
 use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
@@ -53,25 +55,26 @@ impl CommandClient {
             "/api/services",
             &[
                 ("named", &args.named),
-                ("instanceId", &args.instance_id),
-                ("group", &args.group),
+                ("instanceId", args.scope.instance_id()),
+                ("group", &args.scope.group),
                 ("address", &args.address),
             ],
         );
         let response = self.send("GET", &path, "")?;
-        let filters = [&args.named, &args.instance_id, &args.address];
-        let has_client_api =
-            matches!(response.status, 401 | 403 | 404) && filters.iter().all(|it| it.is_empty());
+        let has_client_api = matches!(response.status, 401 | 403 | 404) && args.address.is_empty();
         let body = match response.accept(self, &path) {
             Err(refusal) if has_client_api => return self.list_one_group(args, &refusal),
             body => body?,
         };
         let list: ServiceList = self.parse(&body)?;
         warn_of_silent(&list.silent);
+        if list.services.is_empty() {
+            self.warn_of_no_service(args);
+        }
         if args.json {
             return Ok(Output::json(&body));
         }
-        let asked = DataInfoId::new("", &args.instance_id, &args.group);
+        let asked = DataInfoId::new("", args.scope.instance_id(), &args.scope.group);
         let services = list.services.iter();
         Ok(Output::lines(
             services.map(|it| arguments_of(&id_of(it), &asked)),
@@ -84,14 +87,15 @@ impl CommandClient {
         args: &ServiceListArgs,
         refusal: &StatusError,
     ) -> Result<Output, StatusError> {
-        let (names, scope) = (
-            self.services(&args.group)?,
-            DataInfoId::new("", "", &args.group),
-        );
+        let scope = DataInfoId::new("", args.scope.instance_id(), &args.scope.group);
         let (group, instance_id) = (scope.group(), scope.instance_id());
-        warn(&format!(
-            "only group {group} of the default namespace is listed: {refusal}"
-        ));
+        let mut names = self.services(&scope)?;
+        names.retain(|name| contains_ignoring_case(name, &args.named));
+        let listed = ScopedName::from(&scope).scope();
+        warn(&format!("only the services{listed} are listed: {refusal}"));
+        if names.is_empty() {
+            self.warn_of_no_service(args);
+        }
         if !args.json {
             return Ok(Output::lines(names));
         }
@@ -100,15 +104,26 @@ impl CommandClient {
         Ok(Output::json(&json!({ "services": services }).to_string()))
     }
 
+    fn warn_of_no_service(&self, args: &ServiceListArgs) {
+        let wanted = ScopedName::service(&args.named, args.scope.instance_id(), &args.scope.group);
+        let near = match &*args.address {
+            "" => self.near_services(&wanted),
+            address => first_hint(&[&|| self.near_services_at(&wanted, address), &|| {
+                self.near_addresses(address)
+            }]),
+        };
+        warn(&format!("no service matches{}{near}", wanted.scope()));
+    }
+
     /// The publishers and subscribers of a service on all nodes, in each group and namespace that
     /// the arguments leave open.
     pub fn show(&self, service: &ServiceName, json: bool) -> Result<Output, StatusError> {
-        let asked = DataInfoId::new(&service.service, &service.instance_id, &service.group);
+        let asked = service.id();
         let (mut ids, mut silent) = (vec![asked.clone()], Vec::new());
-        if service.group.is_empty() || service.instance_id.is_empty() {
+        if service.group.is_empty() || service.instance_id().is_empty() {
             let filters = [
-                ("service", &service.service),
-                ("instanceId", &service.instance_id),
+                ("service", &*service.service),
+                ("instanceId", service.instance_id()),
                 ("group", &service.group),
             ];
             if let Some(body) = self.search(&path_with("/api/services", &filters))? {
@@ -129,14 +144,16 @@ impl CommandClient {
             rows.add(self, digest::fetch(self, "GET", &path, "")?, &subscribers);
         }
         warn_of_silent(&silent);
-        if json {
-            return Ok(rows.json(&silent));
-        }
         if rows.is_empty() {
             let name = &service.service;
+            let wanted = ScopedName::service(name, service.instance_id(), &service.group);
+            let (scope, near) = (wanted.scope(), self.near_services(&wanted));
             warn(&format!(
-                "{name} has no publishers or subscribers; see `rollcall list`"
+                "{name} has no publishers or subscribers{scope}{near}"
             ));
+        }
+        if json {
+            return Ok(rows.json(&silent));
         }
         Ok(rows.by_service(&asked))
     }
@@ -154,6 +171,9 @@ impl CommandClient {
         };
         let ClientList { clients, silent } = self.parse(&body)?;
         warn_of_silent(&silent);
+        if clients.is_empty() {
+            warn("no client is connected");
+        }
         Ok(if json {
             Output::json(&body)
         } else {
@@ -162,7 +182,7 @@ impl CommandClient {
     }
 
     /// The publishers of an address, and all that the clients at the address have registered.
-    pub fn who(&self, address: &str, json: bool) -> Result<Output, StatusError> {
+    pub fn who(&self, address: &str, scope: &ScopeArgs, json: bool) -> Result<Output, StatusError> {
         let query = format!("address={}", escaped(address));
         let list = match self.search(&format!("/api/registrations?{query}"))? {
             Some(body) => self.parse(&body)?,
@@ -175,13 +195,26 @@ impl CommandClient {
         if list.registrations.is_empty() {
             if !self.has_client_at(&query)? {
                 return Err(StatusError::Refused(format!(
-                    "no provider has published {address}, and no client is connected from it; see `rollcall clients`"
+                    "no provider has published {address}, and no client is connected from it{}; see `rollcall clients`",
+                    self.near_addresses(address)
                 )));
             }
             warn(&format!("the clients at {address} have registered nothing"));
         }
+        let (selected, others): (Vec<_>, Vec<_>) = list
+            .registrations
+            .into_iter()
+            .partition(|it| scope.includes(&it.id()));
+        if selected.is_empty() && !others.is_empty() {
+            let wanted = ScopedName::service("", scope.instance_id(), &scope.group);
+            let near = wanted.hint(others.iter().map(|it| ScopedName::from(&it.id())));
+            warn(&format!(
+                "{address} has registered nothing{}{near}",
+                wanted.scope()
+            ));
+        }
         let mut rows = RegistrationRows::default();
-        rows.add(self, list.registrations, &query);
+        rows.add(self, selected, &query);
         Ok(if json {
             rows.json(&list.silent)
         } else {
@@ -226,7 +259,7 @@ fn warn_of_silent(nodes: &[String]) {
 }
 
 /// A path with its non-empty parameters.
-fn path_with(path: &str, parameters: &[(&str, &String)]) -> String {
+fn path_with(path: &str, parameters: &[(&str, &str)]) -> String {
     let given = parameters.iter().filter(|(_, value)| !value.is_empty());
     let pairs = given.map(|(name, value)| format!("{name}={}", escaped(value)));
     format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))

@@ -6,14 +6,17 @@
 use std::collections::BTreeMap;
 
 use rollcall_base::runtime::admin_client::AdminResponse;
+use rollcall_base::runtime::near_matches;
+use rollcall_core::meta::overrides::OverrideRefusal;
 use rollcall_core::model::names::DataInfoId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::cli::admin_commands::escaped;
-use crate::cli::args::{InstanceArgs, InstanceCommand, OverrideArgs, ServiceName};
+use crate::cli::args::{InstanceArgs, InstanceCommand, OverrideArgs, ScopeArgs, ServiceName};
 use crate::cli::client::CommandClient;
-use crate::cli::output::Output;
+use crate::cli::no_match::{ScopedName, first_hint};
+use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
 
@@ -43,7 +46,7 @@ pub(super) struct ParsedInstance {
 
 #[derive(Deserialize)]
 struct OverrideList {
-    overrides: Vec<ParsedOverride>,
+    overrides: Vec<Value>,
 }
 
 #[derive(Deserialize)]
@@ -58,6 +61,12 @@ struct ParsedOverride {
     metadata: BTreeMap<String, Option<String>>,
     pinned: bool,
     author: String,
+}
+
+impl ParsedOverride {
+    fn id(&self) -> DataInfoId {
+        DataInfoId::new(&self.service, &self.instance_id, &self.group)
+    }
 }
 
 /// One request, as each of the two APIs takes it: a method and a path.
@@ -102,12 +111,8 @@ impl InstanceCommand {
                 let result = format!("has its metadata changed: {}", metadata_edits(&edits));
                 set(client, target, json!({ "metadata": edits }), &result)
             }
-            Self::Lift(instance) => {
-                let routes = change_routes(instance, "lift", "DELETE");
-                client.confirmed(&request(client, &routes, "")?)?;
-                Ok(confirmation(instance, "has its override lifted"))
-            }
-            Self::Overrides { json, .. } => list_overrides(client, *json),
+            Self::Lift(instance) => lift(client, instance),
+            Self::Overrides { scope, json, .. } => list_overrides(client, scope, *json),
         }
     }
 }
@@ -123,9 +128,83 @@ fn set(
         change["pinned"] = true.into();
         result.push_str("; the override is pinned");
     }
-    let routes = change_routes(&target.instance, "override", "PUT");
-    client.confirmed(&request(client, &routes, &change.to_string())?)?;
-    Ok(confirmation(&target.instance, &result))
+    let instance = &target.instance;
+    let routes = change_routes(instance, "override", "PUT");
+    send_change(client, instance, &routes, &change.to_string())?;
+    // A node accepts an override without an instance if it is pinned, or exists already.
+    if (target.pin || !has_key(client)) && listed(client, instance).is_some_and(|it| it.is_empty())
+    {
+        let (address, service) = (&instance.address, &instance.service);
+        warn(&format!(
+            "{} has no instance at {address}{}, so the override is stored but affects no traffic yet{}",
+            service.service,
+            ScopedName::from(&service.id()).scope(),
+            near_instances(client, instance)
+        ));
+    }
+    Ok(confirmation(instance, &result))
+}
+
+fn lift(client: &CommandClient, instance: &InstanceArgs) -> Result<Output, StatusError> {
+    let before = (!has_key(client)).then(|| listed(client, instance));
+    let before = before.flatten().unwrap_or_default();
+    send_change(
+        client,
+        instance,
+        &change_routes(instance, "lift", "DELETE"),
+        "",
+    )?;
+    if !before.is_empty() && before.iter().all(|it| !it.overridden) {
+        let (address, service) = (&instance.address, &instance.service);
+        let scope = ScopedName::from(&service.id()).scope();
+        warn(&format!(
+            "{address} of {}{scope} had no override",
+            service.service
+        ));
+    }
+    Ok(confirmation(instance, "has its override lifted"))
+}
+
+fn send_change(
+    client: &CommandClient,
+    instance: &InstanceArgs,
+    routes: &Routes,
+    body: &str,
+) -> Result<(), StatusError> {
+    match request(client, routes, body) {
+        Err(StatusError::Refused(why))
+            if why.contains(&OverrideRefusal::NoInstance.to_string()) =>
+        {
+            Err(StatusError::Refused(
+                why + &near_instances(client, instance),
+            ))
+        }
+        response => client.confirmed(&response?).map(drop),
+    }
+}
+
+/// The service's instances at the address, or `None` if the client cannot list them.
+fn listed(client: &CommandClient, instance: &InstanceArgs) -> Option<Vec<ParsedInstance>> {
+    let (mut all, _) = fetch(client, &instance.service).ok()?;
+    let address = instance.address.to_string();
+    all.retain(|it| it.address == address);
+    Some(all)
+}
+
+fn near_instances(client: &CommandClient, instance: &InstanceArgs) -> String {
+    let (wanted, address) = (
+        ScopedName::from(&instance.service.id()),
+        instance.address.to_string(),
+    );
+    let in_service = || {
+        let (others, _) = fetch(client, &instance.service).unwrap_or_default();
+        near_matches::among(&address, others.iter().map(|it| &it.address))
+    };
+    first_hint(&[
+        &|| client.near_services_at(&wanted, &address),
+        &in_service,
+        &|| client.near_services(&wanted),
+    ])
 }
 
 fn confirmation(instance: &InstanceArgs, result: &str) -> Output {
@@ -153,6 +232,14 @@ fn list(
     as_json: bool,
 ) -> Result<Output, StatusError> {
     let (instances, json) = fetch(client, service)?;
+    if instances.is_empty() {
+        let wanted = ScopedName::from(&service.id());
+        let (scope, near) = (wanted.scope(), client.near_services(&wanted));
+        warn(&format!(
+            "{} has no instances{scope}{near}",
+            service.service
+        ));
+    }
     if as_json {
         return Ok(Output::json(&json));
     }
@@ -182,14 +269,29 @@ fn list(
     Ok(table(head, rows))
 }
 
-fn list_overrides(client: &CommandClient, as_json: bool) -> Result<Output, StatusError> {
-    let json = client.request("GET", "/api/instances/overrides", "")?;
-    let OverrideList { overrides } = client.parse(&json)?;
-    if as_json {
-        return Ok(Output::json(&json));
+fn list_overrides(
+    client: &CommandClient,
+    scope: &ScopeArgs,
+    as_json: bool,
+) -> Result<Output, StatusError> {
+    // The command filters, because not every release of a node does.
+    let OverrideList { overrides } = client.request_json("GET", "/api/instances/overrides", "")?;
+    let parsed: Vec<ParsedOverride> = client.data(Some(overrides.clone().into()))?;
+    let (selected, others): (Vec<_>, Vec<_>) = parsed
+        .into_iter()
+        .zip(overrides)
+        .partition(|(it, _)| scope.includes(&it.id()));
+    if selected.is_empty() {
+        let wanted = ScopedName::service("", scope.instance_id(), &scope.group);
+        let near = wanted.hint(others.iter().map(|(it, _)| ScopedName::from(&it.id())));
+        warn(&format!("there are no overrides{}{near}", wanted.scope()));
     }
-    let rows = overrides.into_iter().map(|it| {
-        let id = DataInfoId::new(&it.service, &it.instance_id, &it.group);
+    if as_json {
+        let overrides = Vec::from_iter(selected.iter().map(|(_, json)| json));
+        return Ok(Output::json(&json!({ "overrides": overrides }).to_string()));
+    }
+    let rows = selected.into_iter().map(|(it, _)| {
+        let id = it.id();
         let is_default = id == DataInfoId::new(&it.service, "", "");
         [
             if is_default {
@@ -232,7 +334,7 @@ fn metadata_edits(edits: &BTreeMap<String, Option<String>>) -> String {
 }
 
 fn scope(service: &ServiceName) -> String {
-    let [group, instance_id] = [&service.group, &service.instance_id].map(|part| escaped(part));
+    let [group, instance_id] = [&*service.group, service.instance_id()].map(escaped);
     format!("group={group}&instanceId={instance_id}")
 }
 
@@ -249,6 +351,14 @@ fn change_routes(instance: &InstanceArgs, admin_action: &str, v1_method: &'stati
             format!("/v1/services/{name}/{address}/override?{scope}"),
         ),
     }
+}
+
+/// A key may be allowed to change an instance but not to list it, and a node logs each refusal.
+fn has_key(client: &CommandClient) -> bool {
+    client
+        .token
+        .as_ref()
+        .is_some_and(|it| it.reveal().contains(':'))
 }
 
 /// Sends a request to the API that admits this client, and returns the body of the response.
@@ -269,11 +379,7 @@ pub(super) fn request(
         _ => response.accept(client, &routes.v1.1),
     };
     // A key tries `/v1` first, so that its commands are not logged as refused admin requests.
-    if client
-        .token
-        .as_ref()
-        .is_some_and(|it| it.reveal().contains(':'))
-    {
+    if has_key(client) {
         let response = send(&routes.v1)?;
         if response.status == 403 || lacks_v1(&response) {
             // The key may have an admin role instead of permissions on the service.

@@ -6,6 +6,8 @@ mod subscribe;
 
 use std::time::Duration;
 
+use rollcall_core::model::names::DataInfoId;
+
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceName;
 use crate::cli::client::CommandClient;
@@ -19,15 +21,19 @@ pub use subscribe::subscribe;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl CommandClient {
-    /// The names of all services of a group.
-    pub fn services(&self, group: &str) -> Result<Vec<String>, StatusError> {
-        let group = escaped(group);
-        self.request_json("GET", &format!("/v1/services?group={group}"), "")
+    /// The names of all services in the namespace and the group of `scope`.
+    pub fn services(&self, scope: &DataInfoId) -> Result<Vec<String>, StatusError> {
+        let [group, instance_id] = [scope.group(), scope.instance_id()].map(escaped);
+        self.request_json(
+            "GET",
+            &format!("/v1/services?group={group}&instanceId={instance_id}"),
+            "",
+        )
     }
 }
 
 fn path(service: &ServiceName, suffix: &str, more: &str) -> String {
     let [name, group, instance_id] =
-        [&service.service, &service.group, &service.instance_id].map(|part| escaped(part));
+        [&*service.service, &service.group, service.instance_id()].map(escaped);
     format!("/v1/services/{name}{suffix}?group={group}&instanceId={instance_id}{more}")
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use rollcall_base::config::center_server;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::http::{params, reply};
+use rollcall_base::runtime::near_matches;
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::centers::Center;
@@ -90,7 +91,8 @@ pub(crate) async fn remove(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
     let changed = settings::change(node, |state| {
         let existing = Center::all(state);
         if !existing.iter().any(|center| *center.name == *name) {
-            return Ok(Err(format!("unknown remote data center {name:?}")));
+            let near = near_matches::among(name, existing.iter().map(|it| &*it.name));
+            return Ok(Err(format!("unknown remote data center {name:?}{near}")));
         }
         let data_info_id = Center::id(name);
         let remove = MetaCommand::Remove {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use rollcall_base::config::COPIES;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::http::{params, reply};
+use rollcall_base::runtime::near_matches;
 use rollcall_base::runtime::release::Release;
 use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::MetaCommand;
@@ -224,7 +225,14 @@ pub(crate) fn find<'a>(cluster: &'a ClusterFacts, name: &str) -> Result<&'a List
     }
     let why = match find_absent(cluster, name)? {
         Some(absent) => format!("node {} is down; see `rollcall status`", absent.label()),
-        None => format!("unknown node {name:?}; see `rollcall status`"),
+        None => {
+            let nodes = cluster
+                .nodes
+                .iter()
+                .chain(cluster.absent.iter().map(|it| &it.node));
+            let near = near_matches::among(name, nodes.map(|it| &*it.name));
+            format!("unknown node {name:?}{near}; see `rollcall status`")
+        }
     };
     Err(ApiError::Invalid { why })
 }

@@ -19,12 +19,12 @@ use crate::endpoint::OverrideAction;
 use crate::node::AdminNode;
 use crate::overrides;
 
-/// The service that the parameters `service`, `instanceId` and `group` name.
+/// The service that the parameters `service`, `namespace` or `instanceId`, and `group` name.
 pub(crate) fn service(params: &Params) -> Result<DataInfoId, ApiError> {
     let part = |name| params.raw(name).unwrap_or_default();
     match part("service") {
         "" => Err(ApiError::missing("service")),
-        name => Ok(DataInfoId::new(name, part("instanceId"), part("group"))),
+        name => Ok(DataInfoId::new(name, params.instance_id()?, part("group"))),
     }
 }
 
@@ -47,16 +47,22 @@ pub(crate) fn sorted_overrides(meta: &MetaState) -> Vec<(DataInfoId, InstanceAdd
     all
 }
 
-/// `GET /api/instances/overrides`: the overrides of all services, or of the one that `service` names.
+/// `GET /api/instances/overrides`: the overrides of the services that the parameters select.
 pub(crate) fn list_overrides(
     node: &dyn AdminNode,
     call: &ApiCall,
 ) -> Result<HttpResponse, ApiError> {
-    let wanted = call.params.raw("service").map(|_| service(&call.params));
-    let wanted = wanted.transpose()?;
+    let params = &call.params;
+    let named = params.raw("service").map(|_| service(params)).transpose()?;
+    let (instance_id, group) = (
+        params.instance_id()?,
+        params.raw("group").unwrap_or_default(),
+    );
     let mut rows = Vec::new();
     for (service, address, stored) in sorted_overrides(&node.meta()) {
-        if wanted.as_ref().is_some_and(|wanted| *wanted != service) {
+        let is_in_scope = ["", service.instance_id()].contains(&instance_id)
+            && ["", service.group()].contains(&group);
+        if !named.as_ref().map_or(is_in_scope, |it| *it == service) {
             continue;
         }
         rows.extend(stored.entries().iter().map(|entry| {

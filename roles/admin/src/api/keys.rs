@@ -3,13 +3,15 @@
 
 mod input;
 pub(crate) mod nacos;
+mod patterns;
 
 use rollcall_base::config::redaction::redact;
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::reply;
 use rollcall_base::http::reply::ApiError;
+use rollcall_base::runtime::near_matches;
 use rollcall_core::auth::{
-    ANONYMOUS, AccessKey, AdminRole, ImportState, PASSWORD_PROTOCOL, Pattern,
+    ANONYMOUS, AccessKey, AdminRole, ImportState, PASSWORD_PROTOCOL, Permission,
 };
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
@@ -136,6 +138,7 @@ async fn store(
     access: &AccessPolicy,
     name: &str,
     mut key: AccessKey,
+    warnings: Vec<String>,
 ) -> Result<HttpResponse, ApiError> {
     if let Some(why) = obstacle(node, call, access, name, &key).await? {
         return Ok(reply::refused(&why));
@@ -147,7 +150,8 @@ async fn store(
     if let (Some(root), None) = (&access.root_secret, &key.password_hash) {
         data["secretKey"] = key.secret(root, name).into();
     }
-    openness::apply(node, access, vec![put(node, name, &key)], Some(data)).await
+    let commands = vec![put(node, name, &key)];
+    openness::apply_with_effects(node, access, commands, Some(data), warnings, Vec::new()).await
 }
 
 /// What to store for a value of a backup. A key keeps the hashes that the backup's author could not read.
@@ -176,11 +180,6 @@ async fn add(
     access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
     let name = input::name(call)?;
-    let patterns = |of| {
-        let texts = call.params.value(of).unwrap_or_default().split(',');
-        let texts = texts.map(str::trim).filter(|text| !text.is_empty());
-        texts.map(Pattern::from).collect()
-    };
     let may = call
         .params
         .value("may")
@@ -194,8 +193,18 @@ async fn add(
     let current = AccessKey::find(&node.meta(), name).filter(|it| !it.lacks_hash());
     let hash = input::password_hash(call, current.and_then(|it| it.password_hash)).await?;
     let (existing, now_ms) = (AccessKey::find(&node.meta(), name), node.wall_ms());
-    let mut key = AccessKey::new(patterns("publish"), patterns("subscribe"), may, now_ms)
-        .with_config(patterns("readConfig"), patterns("writeConfig"));
+    let mut warnings = Vec::new();
+    let [publish, subscribe, read, write] = [
+        ("publish", Permission::Publish),
+        ("subscribe", Permission::Subscribe),
+        ("readConfig", Permission::ReadConfig),
+        ("writeConfig", Permission::WriteConfig),
+    ]
+    .map(|(parameter, permission)| {
+        let list = call.params.value(parameter).unwrap_or_default();
+        patterns::parse(list, permission, existing.as_ref(), &mut warnings)
+    });
+    let mut key = AccessKey::new(publish, subscribe, may, now_ms).with_config(read, write);
     if let Some(existing) = existing {
         key = key.with_secrets_of(&existing);
         if hash.is_some()
@@ -209,7 +218,7 @@ async fn add(
     } else if centers::name(call)?.contains(':') {
         return Ok(reply::refused("a key name must not contain a colon"));
     }
-    store(node, call, access, name, key).await
+    store(node, call, access, name, key, warnings).await
 }
 
 /// `/api/access/rotate?name=&untilMs=&forMs=`: gives a key another secret, or the `password` in the body.
@@ -223,12 +232,17 @@ async fn rotate(
     settings::require_current(node).await?;
     let (existing, now_ms) = (AccessKey::find(&node.meta(), name), node.wall_ms());
     let Some(mut key) = existing else {
-        return Ok(reply::refused(&format!("unknown access key {name:?}")));
+        return Ok(unknown_key(node, name));
     };
     match key.rotate(hash, now_ms, input::until_ms(call, now_ms)?) {
-        Ok(()) => store(node, call, access, name, key).await,
+        Ok(()) => store(node, call, access, name, key, Vec::new()).await,
         Err(error) => Ok(reply::refused(&error.to_string())),
     }
+}
+
+fn unknown_key(node: &dyn AdminNode, name: &str) -> HttpResponse {
+    let near = near_matches::among(name, AccessKey::all(&node.meta()).keys());
+    reply::refused(&format!("unknown access key {name:?}{near}"))
 }
 
 /// `/api/access/remove?name=`: revokes a key.
@@ -241,7 +255,7 @@ async fn remove(
     // The warnings depend on all keys.
     settings::require_current(node).await?;
     if AccessKey::find(&node.meta(), name).is_none() {
-        return Ok(reply::refused(&format!("unknown access key {name:?}")));
+        return Ok(unknown_key(node, name));
     }
     let data_info_id = AccessKey::id(name);
     let remove = MetaCommand::Remove {

@@ -90,7 +90,10 @@ impl ServiceSearch {
         Ok(Self {
             service: text("service"),
             named: text("named"),
-            instance_id: text("instanceId"),
+            instance_id: match params.raw("namespace") {
+                Some(_) => params.instance_id()?.to_owned(),
+                None => text("instanceId"),
+            },
             group: text("group"),
             address: text("address"),
             health: params
@@ -129,7 +132,8 @@ pub struct ServiceEntry {
     pub instance_id: String,
     /// The group of the service.
     pub group: String,
-    pub(crate) publishers: u64,
+    /// The number of its publishers.
+    pub publishers: u64,
     pub(crate) subscribers: u64,
     /// A string, because some JSON parsers lose precision on 64-bit numbers.
     pub(crate) version: String,

@@ -7,7 +7,7 @@ use super::params::Params;
 use super::reply::ApiError;
 use super::time::parse_time;
 
-/// Parses `service`, `group`, `instanceId`, `address`, `app`, `since`, `until` and `limit`.
+/// Parses `service`, `group`, `namespace` or `instanceId`, `address`, `app`, `since`, `until` and `limit`.
 pub fn parse_filter(params: &Params, now_ms: u64) -> Result<HistoryFilter, ApiError> {
     let invalid = |name, why| ApiError::Parameter { name, why };
     let text = |name| params.raw(name).filter(|it| !it.is_empty());
@@ -26,7 +26,9 @@ pub fn parse_filter(params: &Params, now_ms: u64) -> Result<HistoryFilter, ApiEr
     Ok(HistoryFilter {
         service: text("service").map(str::to_owned),
         group: text("group").map(str::to_owned),
-        instance_id: text("instanceId").map(str::to_owned),
+        instance_id: Some(params.instance_id()?)
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned),
         address: address.map_err(|why| invalid("address", format!("is invalid: {why}")))?,
         app: text("app").map(str::to_owned),
         since_ms: time("since")?.unwrap_or(0),

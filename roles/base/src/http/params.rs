@@ -7,6 +7,7 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use rollcall_core::limits;
 use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::protocol::http::{ParameterError, Parameters, parameters};
+use rollcall_core::protocol::nacos::tools;
 use serde_json::Value;
 
 use crate::http::reply::{ApiError, check_type};
@@ -76,6 +77,14 @@ impl Params {
         self.value(name).ok_or(ApiError::missing(name))
     }
 
+    /// See [`instance_id`].
+    pub fn instance_id(&self) -> Result<&str, ApiError> {
+        Ok(instance_id(
+            self.raw("instanceId"),
+            self.0.single("namespace")?,
+        )?)
+    }
+
     /// The value of a parameter that is a finite number, if there is one.
     pub fn decimal(&self, name: &str) -> Result<Option<f64>, ApiError> {
         self.typed(name, parameters::decimal)
@@ -93,6 +102,21 @@ impl Params {
     ) -> Result<Option<T>, ApiError> {
         self.0.single(name)?;
         Ok(self.value(name).map(|it| parse(name, it)).transpose()?)
+    }
+}
+
+/// The instance id that a request selects, either literally or by its Nacos name. It is empty if
+/// the request has neither.
+pub fn instance_id<'a>(
+    literal: Option<&'a str>,
+    namespace: Option<&'a str>,
+) -> Result<&'a str, ParameterError> {
+    match (literal.unwrap_or_default(), namespace) {
+        ("", Some(name)) => Ok(tools::instance_id(name)),
+        (id, Some(name)) if !name.is_empty() && tools::instance_id(name) != id => Err(
+            ParameterError::invalid("namespace", "the namespace that instanceId selects", name),
+        ),
+        (id, _) => Ok(id),
     }
 }
 

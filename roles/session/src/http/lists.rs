@@ -26,7 +26,7 @@ use super::unavailable;
 use crate::gateway::{Endpoints, Gateway, HttpError, ListUpdate};
 
 /// The content type of server-sent events.
-const EVENT_STREAM: &str = "text/event-stream";
+pub(super) const EVENT_STREAM: &str = "text/event-stream";
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 /// Tells nginx to pass a response on at once. By default it waits until a buffer is full.
 const ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");

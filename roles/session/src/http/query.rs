@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use hyper::HeaderMap;
-use hyper::header::HeaderName;
+use hyper::header::{HeaderName, HeaderValue};
+use rollcall_base::config::redaction::redact_echo;
+use rollcall_base::http::params;
 use rollcall_core::gateway::check_name;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::http::{ParameterError, Parameters, entity_tags};
@@ -16,6 +18,17 @@ const TTL_DEFAULT_S: u64 = 30;
 const TTL_MAX_S: u64 = 3_600;
 /// The longest wait of a long poll. A longer one is shortened.
 const WAIT_MAX_S: u64 = 60;
+/// The parameters of every route.
+const SCOPE: [&str; 3] = ["namespace", "group", "instanceId"];
+const CREDENTIALS: [&str; 5] = [
+    "accessToken",
+    "username",
+    "password",
+    "Authorization",
+    "authorization",
+];
+/// How much of the names of ignored parameters a warning repeats.
+const IGNORED_CHARS_MAX: usize = 200;
 
 /// The query of a request.
 pub(super) struct V1Query(Parameters);
@@ -35,11 +48,48 @@ impl V1Query {
         Form::new(self.0.pairs())
     }
 
-    /// The value of `group` or `instanceId`. It is empty for the default.
-    pub(super) fn name(&self, parameter: &'static str) -> Result<&str, HttpError> {
-        let name = self.0.single(parameter)?.unwrap_or_default();
-        check_name(parameter, name)?;
+    /// The requested instance id and group. Each may be empty for the default.
+    pub(super) fn scope(&self) -> Result<(&str, &str), HttpError> {
+        let instance_id = params::instance_id(self.name("instanceId")?, self.name("namespace")?)?;
+        Ok((instance_id, self.name("group")?.unwrap_or_default()))
+    }
+
+    fn name(&self, parameter: &'static str) -> Result<Option<&str>, HttpError> {
+        let name = self.0.single(parameter)?;
+        check_name(parameter, name.unwrap_or_default())?;
         Ok(name)
+    }
+
+    /// The `Warning` header for the parameters that have no effect. `own` are those of the route.
+    pub(super) fn warning(&self, own: &[&str]) -> Option<HeaderValue> {
+        let is_used =
+            |name: &&str| SCOPE.contains(name) || own.contains(name) || CREDENTIALS.contains(name);
+        let ignored = Vec::from_iter(
+            self.0
+                .pairs()
+                .map(|(name, _)| name)
+                .filter(|it| !is_used(it)),
+        );
+        if ignored.is_empty() {
+            return None;
+        }
+        let plain = |it: char| {
+            if it.is_ascii_alphanumeric() || "-_., ".contains(it) {
+                it
+            } else {
+                '?'
+            }
+        };
+        let ignored: String = redact_echo(&ignored.join(", "))
+            .chars()
+            .take(IGNORED_CHARS_MAX)
+            .map(plain)
+            .collect();
+        let used = [&SCOPE[..], own].concat().join(", ");
+        HeaderValue::try_from(format!(
+            "299 - \"ignored parameters: {ignored}; this request takes {used}\""
+        ))
+        .ok()
     }
 
     /// The id of the service `name` in the requested group and namespace.
@@ -48,7 +98,7 @@ impl V1Query {
         gateway: &Gateway,
         name: &str,
     ) -> Result<DataInfoId, HttpError> {
-        let (instance_id, group) = (self.name("instanceId")?, self.name("group")?);
+        let (instance_id, group) = self.scope()?;
         let mut names = gateway.names.borrow_mut();
         Ok(names.data_info_id(name, instance_id, group))
     }

@@ -1,5 +1,6 @@
 //! The paths of the `/v1` API, and the methods that each allows.
 
+use hyper::Method;
 use rollcall_core::gateway::check_name;
 use rollcall_core::protocol::http::parameters::decode_segment;
 use rollcall_core::protocol::instance_text::InstanceAddress;
@@ -48,6 +49,16 @@ impl V1Route {
             }
             _ => return Err(unknown_path()),
         })
+    }
+
+    /// The parameters that a request uses, apart from those of every route.
+    pub(super) fn parameters(&self, method: &Method, is_stream: bool) -> &'static [&'static str] {
+        match self {
+            Self::Service(_) if !is_stream => &["wait", "after"],
+            Self::Provider(..) if method == Method::PUT => &["ttl"],
+            Self::History(_) => &["address", "app", "since", "until", "limit"],
+            _ => &[],
+        }
     }
 
     /// The name of the service, if the route has one.

@@ -5,7 +5,7 @@ use rollcall_base::http::time::parse_time;
 use rollcall_core::history::AddressFilter;
 use rollcall_core::limits;
 
-use super::SessionArgs;
+use super::{ScopeArgs, SessionArgs};
 
 /// Selects changes. All options that are given must match.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
@@ -13,12 +13,9 @@ pub struct HistoryArgs {
     /// Service name (dataId) [default: all services]
     #[arg(value_name = "SERVICE")]
     pub service: Option<String>,
-    /// Service group [default: all groups]
-    #[arg(long)]
-    pub group: Option<String>,
-    /// Instance id (tenant) of the service [default: all]
-    #[arg(long)]
-    pub instance_id: Option<String>,
+    /// The namespace and the group
+    #[command(flatten)]
+    pub scope: ScopeArgs,
     /// Published address or client address, with or without a port
     #[arg(long, value_name = "HOST[:PORT]", value_parser = address)]
     pub address: Option<String>,

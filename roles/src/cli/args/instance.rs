@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use rollcall_core::protocol::instance_text::InstanceAddress;
 
-use super::{ServiceName, SessionArgs};
+use super::{ScopeArgs, ServiceName, SessionArgs};
 
 /// The subcommands of `rollcall instance`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
@@ -49,6 +49,9 @@ pub enum InstanceCommand {
     Lift(InstanceArgs),
     /// List the overrides of all services
     Overrides {
+        /// The namespace and the group
+        #[command(flatten)]
+        scope: ScopeArgs,
         /// Print the overrides as JSON
         #[arg(long)]
         json: bool,

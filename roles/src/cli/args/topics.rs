@@ -334,8 +334,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall access add-key",
-        details: "A SERVICE is a dataId or `dataId#@#instanceId#@#group`, and an ENTRY is a dataId or `dataId#@#namespace#@#group`.\n\
-                  In both, `*` matches any text. An existing key keeps its secret, and loses the permissions that you omit.\n\
+        details: "A SERVICE or an ENTRY is `dataId`, `dataId#@#namespace` or `dataId#@#namespace#@#group`. The default namespace is `public`.\n\
+                  `*` matches any text. An existing key keeps its secret, and loses the permissions that you omit.\n\
                   A different password replaces its secret at once; `rotate-key` allows an overlap.\n\
                   The first key locks out clients without a key, unless a key named `anonymous` admits them.\n\n\
                   Each admin role includes the previous one: `read` views clients and settings, `operate` changes switches,\n\
@@ -429,7 +429,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall show",
-        details: "Unless --group and --instance-id name one, all groups and namespaces are searched. A STATE column\n\
+        details: "Unless --group and --namespace name one, all groups and namespaces are searched. A STATE column\n\
                   appears if an instance is offline, unhealthy or overridden. ACKNOWLEDGED is the last version that a\n\
                   subscriber has confirmed.",
         examples: &["rollcall show com.example.Echo"],

@@ -14,6 +14,7 @@ use crate::cli::admin_commands::escaped;
 use crate::cli::args::ConfigExportArgs;
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
+use crate::cli::no_match::ScopedName;
 use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 
@@ -69,8 +70,9 @@ pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Out
         }
     }
     if entries.is_empty() {
-        let why =
-            format!("namespace {namespace} has no entry to export; see `rollcall config list`");
+        let wanted = ScopedName::entry("", namespace, group);
+        let (scope, near) = (wanted.scope(), client.near_entries(&wanted));
+        let why = format!("there is no entry to export{scope}{near}");
         return Err(StatusError::Refused(why).into());
     }
     write(file, &entries, &args.file).map_err(unwritable)?;

@@ -15,6 +15,7 @@ use crate::cli::admin_commands::escaped;
 use crate::cli::args::{DiffArgs, RollbackArgs, VersionsArgs};
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
+use crate::cli::no_match::ScopedName;
 use crate::cli::output::{Output, warn};
 use crate::cli::status::StatusError;
 use crate::cli::table::table;
@@ -76,7 +77,27 @@ struct DiffSide {
 }
 
 pub(super) fn list(client: &CommandClient, args: &VersionsArgs) -> Result<Output, Error> {
-    let (versions, is_truncated) = fetch_list(client, args)?;
+    let [namespace, group] =
+        [&args.namespace, &args.group].map(|it| it.as_deref().unwrap_or_default());
+    let key = record::key(namespace, group, args.data_id.as_deref().unwrap_or("any"))
+        .map_err(Error::input)?;
+    let (versions, is_truncated) = fetch_list(client, args, &key)?;
+    if versions.is_empty() {
+        let [name, namespace, group] = [
+            (&args.data_id, key.data_id()),
+            (&args.namespace, key.namespace()),
+            (&args.group, key.group()),
+        ]
+        .map(|(given, part)| {
+            given
+                .as_ref()
+                .or(args.data_id.as_ref())
+                .map_or("", |_| part)
+        });
+        let wanted = ScopedName::entry(name, namespace, group);
+        let (scope, near) = (wanted.scope(), client.near_entries(&wanted));
+        warn(&format!("no change matches{scope}{near}"));
+    }
     if is_truncated {
         warn("older changes are omitted; raise --limit");
     }
@@ -113,11 +134,11 @@ pub(super) fn list(client: &CommandClient, args: &VersionsArgs) -> Result<Output
 }
 
 /// The newest versions, and whether there may be more.
-fn fetch_list(client: &CommandClient, args: &VersionsArgs) -> Result<(Vec<Value>, bool), Error> {
-    let [namespace, group] =
-        [&args.namespace, &args.group].map(|it| it.as_deref().unwrap_or_default());
-    let key = record::key(namespace, group, args.data_id.as_deref().unwrap_or("any"))
-        .map_err(Error::input)?;
+fn fetch_list(
+    client: &CommandClient,
+    args: &VersionsArgs,
+    key: &ConfigKey,
+) -> Result<(Vec<Value>, bool), Error> {
     let mut path = format!("/api/config/history?deleted={}", args.deleted);
     for (name, given, value) in [
         ("namespace", &args.namespace, key.namespace()),
@@ -236,7 +257,10 @@ fn fetch_version(
 
 fn fetch_current(client: &CommandClient, key: &ConfigKey) -> Result<DiffSide, StatusError> {
     let state = match request(client, "GET", "/api/config", key, "") {
-        Err(StatusError::Refused(why)) if why.starts_with(NO_SUCH_ENTRY) => None,
+        Err(StatusError::Refused(why)) if why.starts_with(NO_SUCH_ENTRY) => {
+            warn(&why);
+            None
+        }
         body => Some(client.parse(&body?)?),
     };
     Ok(DiffSide {

@@ -5,6 +5,7 @@ mod entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use rollcall_base::runtime::near_matches;
 use rollcall_core::limits;
 use rollcall_core::meta::config::DEFAULT_NAMESPACE;
 use rollcall_core::migration::ledger::fingerprint;
@@ -14,6 +15,7 @@ use super::Fallible;
 use super::job::{ImportJob, in_parallel, rows, text};
 use super::tally::{CopyOutcome, ItemKind::Config};
 use crate::cli::admin_commands::escaped;
+use crate::cli::output::warn;
 
 use entry::{EntryCopier, EntryName};
 
@@ -42,11 +44,15 @@ pub(super) struct ConfigCopier {
 
 impl ConfigCopier {
     pub(super) fn round(&mut self, job: &ImportJob<'_>) -> Fallible {
-        if !self.has_started {
+        let is_first = !self.has_started;
+        if is_first {
             self.find_earlier_copies(job)?;
             self.has_started = true;
         }
         let listed = self.list(job)?;
+        if is_first {
+            warn_of_empty(&job.args.extra_namespaces, &listed);
+        }
         let is_wiped = listed.is_empty() && self.reviews.len() > 1;
         job.tally.set_problem(
             Config,
@@ -195,6 +201,19 @@ impl ConfigCopier {
             }
         }
         Ok(listed)
+    }
+}
+
+fn warn_of_empty(namespaces: &[String], listed: &BTreeMap<EntryName, ListedEntry>) {
+    let used = BTreeSet::from_iter(listed.keys().map(|it| &it.namespace));
+    for namespace in namespaces
+        .iter()
+        .filter(|it| !it.is_empty() && !used.contains(it))
+    {
+        let near = near_matches::among(namespace, &used);
+        warn(&format!(
+            "Nacos lists no config entry in namespace {namespace}{near}"
+        ));
     }
 }
 

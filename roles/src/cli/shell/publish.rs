@@ -7,6 +7,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
 use rollcall_io::process_group::SignalForwarder;
 use rollcall_io::signal;
 
@@ -14,7 +15,7 @@ use super::{Nodes, RETRY_DELAY, path};
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceName;
 use crate::cli::client::CommandClient;
-use crate::cli::output::report;
+use crate::cli::output::{report, warn};
 use crate::cli::status::StatusError;
 
 /// The lease of a provider, in seconds.
@@ -34,6 +35,11 @@ pub fn publish(
     provider: &str,
     command: Option<String>,
 ) -> Result<i32, StatusError> {
+    if service.instance_id() == PUBLIC_NAMESPACE {
+        warn(
+            "Nacos clients do not see the instance id public; for the default namespace, use --namespace public",
+        );
+    }
     let suffix = format!("/{}", escaped(provider));
     let renew_path = path(service, &suffix, &format!("&ttl={TTL_S}"));
     let renew = |node: &CommandClient| {

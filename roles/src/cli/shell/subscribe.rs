@@ -10,7 +10,8 @@ use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceName;
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
-use crate::cli::output::{Output, report};
+use crate::cli::no_match::ScopedName;
+use crate::cli::output::{Output, report, warn};
 use crate::cli::status::StatusError;
 
 /// The long-poll wait in seconds, which is shorter than the request timeout.
@@ -52,6 +53,15 @@ pub fn subscribe(
     let first = path(service, "", "");
     let mut list =
         nodes.request(|node| ProviderList::parse(node, node.request("GET", &first, "")?))?;
+    if list.providers.is_empty() {
+        let wanted = ScopedName::from(&service.id());
+        let near = nodes.request(|node| Ok(node.near_services(&wanted)))?;
+        warn(&format!(
+            "{} has no providers{}{near}",
+            service.service,
+            wanted.scope()
+        ));
+    }
     let mut previous = BTreeSet::new();
     loop {
         let now = list.values();

@@ -1,0 +1,90 @@
+//! Turns the patterns of a request into those that a key stores.
+//!
+//! Stored patterns are literal, and the default namespace is `DEFAULT_INSTANCE_ID` for services and
+//! `public` for configuration entries. A pattern that names it in another way is stored together
+//! with that spelling. Every release therefore reads a stored key in the same way.
+
+use rollcall_core::auth::{AccessKey, Pattern, Permission};
+use rollcall_core::meta::config::DEFAULT_NAMESPACE;
+use rollcall_core::model::names::DEFAULT_INSTANCE_ID;
+
+/// The patterns to store for a list that is separated by commas. A pattern that the `existing` key
+/// already has keeps its meaning, so repeating a command never widens access.
+pub(super) fn parse(
+    list: &str,
+    permission: Permission,
+    existing: Option<&AccessKey>,
+    warnings: &mut Vec<String>,
+) -> Vec<Pattern> {
+    let texts = list.split(',').map(str::trim).filter(|it| !it.is_empty());
+    let mut patterns = Vec::from_iter(texts.map(Pattern::from));
+    let stored = existing.map_or(&[][..], |it| it.patterns(permission));
+    let default = match permission {
+        Permission::Publish | Permission::Subscribe => DEFAULT_INSTANCE_ID,
+        Permission::ReadConfig | Permission::WriteConfig => DEFAULT_NAMESPACE,
+    };
+    for pattern in patterns.clone() {
+        let means_default = pattern.reaches_namespace(DEFAULT_NAMESPACE)
+            || matches!(pattern.namespace(), Some("" | DEFAULT_INSTANCE_ID));
+        let spelled = pattern.in_namespace(default);
+        match (means_default, pattern.reaches_namespace(default)) {
+            (true, false) if patterns.contains(&spelled) => {}
+            (true, false) if stored.contains(&pattern) && !stored.contains(&spelled) => warnings.push(format!(
+                "the stored pattern {pattern} does not cover the default namespace; to cover it, add {spelled}"
+            )),
+            (true, false) => patterns.push(spelled),
+            (false, true) => warnings.push(format!(
+                "the pattern {pattern} also covers services of the default namespace, whose instance id is {default}"
+            )),
+            _ => {}
+        }
+    }
+    patterns
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_core::auth::AdminRole;
+
+    use super::*;
+
+    #[test]
+    fn a_pattern_covers_the_default_namespace_of_both_kinds_or_of_neither() {
+        for (text, expected) in [
+            ("a", true),
+            ("a#@#public", true),
+            ("a#@##@#G", true),
+            ("a#@#pub*#@#G", true),
+            ("a#@#DEFAULT_INSTANCE_ID", true),
+            ("a#@#public#@#other", false),
+            ("b#@#public", false),
+            ("a#@#prod", false),
+        ] {
+            for (permission, default) in [
+                (Permission::Publish, DEFAULT_INSTANCE_ID),
+                (Permission::ReadConfig, DEFAULT_NAMESPACE),
+            ] {
+                let patterns = parse(text, permission, None, &mut Vec::new());
+
+                let is_covered = patterns
+                    .iter()
+                    .any(|it| it.covers_names(["a", default, "G"]));
+                assert_eq!(is_covered, expected, "{text} in {default}");
+            }
+        }
+    }
+
+    #[test]
+    fn repeating_a_pattern_leaves_a_stored_key_as_it_is() {
+        let text = "a#@#public";
+        let both = parse(text, Permission::Publish, None, &mut Vec::new());
+        for (stored, warning_count) in [(vec![Pattern::from(text)], 1), (both, 0)] {
+            let key = AccessKey::new(stored, Vec::new(), AdminRole::Nothing, 1);
+            let mut warnings = Vec::new();
+
+            let patterns = parse(text, Permission::Publish, Some(&key), &mut warnings);
+
+            assert_eq!((patterns, warnings.len()), (key.publish, warning_count));
+        }
+    }
+}
