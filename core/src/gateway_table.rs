@@ -61,7 +61,8 @@ pub trait GatewayHost {
     type Permit;
 
     /// Admits a client that has no socket of its own, or says which limit is reached.
-    fn admit(&self, peer: IpAddr) -> Result<Self::Permit, String>;
+    /// Without an address, only the limit of the node applies.
+    fn admit(&self, address: Option<IpAddr>) -> Result<Self::Permit, String>;
     /// Whether a connection can take another response that has a list.
     fn has_room_for_response(&self, connection: ConnectId) -> bool;
     /// Whether it can take another push. If not, [`GatewayTable::on_writable`] must follow.
@@ -155,7 +156,18 @@ impl<H: GatewayHost> GatewayTable<H> {
         peer: SocketAddr,
         local: SocketAddr,
     ) -> Result<ConnectId, Refusal> {
-        let permit = self.host.admit(peer.ip());
+        let is_internal = matches!(kind, ClientKind::Cache | ClientKind::Stored);
+        self.open_counted(kind, (peer, local), (!is_internal).then_some(peer.ip()))
+    }
+
+    /// Opens a connection that counts toward the limits of `address`, if there is one.
+    fn open_counted(
+        &mut self,
+        kind: ClientKind,
+        (peer, local): (SocketAddr, SocketAddr),
+        address: Option<IpAddr>,
+    ) -> Result<ConnectId, Refusal> {
+        let permit = self.host.admit(address);
         let permit = permit.map_err(|reason| Refusal::new(RefusalKind::Busy, reason))?;
         Ok(self
             .connections

@@ -8,4 +8,5 @@ pub mod instance_text;
 pub mod json;
 pub(crate) mod list_size;
 pub mod nacos;
+pub mod proxy;
 pub mod sofa;

@@ -133,6 +133,7 @@ stats! {
             refused_per_ip_limit = "per_ip_limit",
             refused_draining = "draining",
             refused_without_tls = "without_tls",
+            refused_proxy_header = "proxy_header",
         }
         /// Client connections that used TLS, by outcome. Failed connections are also counted as opened.
         Counter "tls_connections_total" by "outcome" {

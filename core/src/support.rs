@@ -2,6 +2,7 @@
 
 pub mod address_key;
 pub mod budget;
+pub mod networks;
 pub mod sets;
 pub mod tables;
 pub mod transfer_memory;

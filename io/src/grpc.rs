@@ -7,6 +7,7 @@
 mod client;
 mod closing;
 mod memory;
+mod proxied;
 mod send_queue;
 #[cfg(test)]
 mod tests;
@@ -38,6 +39,7 @@ use crate::tls::PeerCertificate;
 
 use client::GrpcClient;
 use closing::Closing;
+use proxied::ProxiedGrpc;
 use send_queue::FlushList;
 pub use send_queue::GrpcSendQueue;
 
@@ -58,6 +60,8 @@ pub trait GrpcService: 'static {
         false
     }
 
+    /// A trusted proxy has named the client, which is not local whatever its address.
+    fn on_forwarded(&self, _connection: &Self::Connection) {}
     /// The client presented a certificate.
     fn on_certificate(&self, _connection: &Self::Connection, _certificate: &PeerCertificate) {}
     /// Takes a unary request. It must get one [`GrpcSendQueue::respond`], at once or later.
@@ -103,6 +107,7 @@ pub struct GrpcServer<S: GrpcService> {
 
 struct GrpcClients<S: GrpcService> {
     service: Rc<S>,
+    admission: Arc<Admission>,
     /// Indexed by the slot in the connection table.
     open: Vec<Option<Box<GrpcClient<S>>>>,
     flush_list: Rc<FlushList>,
@@ -129,9 +134,17 @@ impl<S: GrpcService> GrpcServer<S> {
             unsent_bytes_max: settings.unsent_bytes_per_core_max,
             account: BufferAccount::open(),
             compressing: BTreeSet::new(),
-            net: Net::new(core, kind, listeners, wake_handle, admission, settings)?,
+            net: Net::new(
+                core,
+                kind,
+                listeners,
+                wake_handle,
+                Arc::clone(&admission),
+                settings,
+            )?,
             clients: GrpcClients {
                 service,
+                admission,
                 open: Vec::new(),
                 flush_list: Rc::new(FlushList::new(wake_handle.clone())),
                 memory: Rc::new(memory.unwrap_or_default()),
@@ -142,8 +155,13 @@ impl<S: GrpcService> GrpcServer<S> {
 
     /// Takes over a connection that was accepted on an HTTP/1.1 port.
     pub fn take_over(&mut self, connection: Http2Connection) {
-        let Http2Connection { socket, unread } = connection;
-        self.net.adopt(socket, &unread, &mut self.clients);
+        let Http2Connection {
+            socket,
+            unread,
+            forwarded,
+        } = connection;
+        self.net
+            .adopt(socket, &unread, forwarded, &mut self.clients);
     }
 
     /// Handles pending input. Returns false if there was none.
@@ -292,12 +310,23 @@ impl<S: GrpcService> net::FrameService<Http2Framing> for GrpcClients<S> {
             service: Rc::clone(&self.service),
             queue,
             connection,
+            proxied: ProxiedGrpc::of(&self.admission, peer, local),
             http2: GrpcConnection::new(Rc::clone(&self.memory)),
         }));
     }
 
+    fn on_forwarded(&mut self, id: ConnectId) {
+        if let Some(client) = self.find(id) {
+            client.proxied = None;
+            client.service.on_forwarded(&client.connection);
+        }
+    }
+
     fn on_certificate(&mut self, id: ConnectId, certificate: &PeerCertificate) {
         if let Some(client) = self.find(id) {
+            if let Some(proxied) = &mut client.proxied {
+                proxied.certificate = Some(certificate.clone());
+            }
             client
                 .service
                 .on_certificate(&client.connection, certificate);

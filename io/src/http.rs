@@ -15,6 +15,7 @@ mod handoff;
 mod head;
 mod long_target;
 mod permits;
+mod proxied;
 mod refusal;
 mod streaming;
 mod timeouts;
@@ -58,7 +59,7 @@ pub struct HttpRequest {
     pub head: RequestHead,
     /// The body, at most `HttpLimits::body_bytes` or [`HttpService::body_bytes_max`].
     pub body: Bytes,
-    /// The client's address. An IPv4 peer of an IPv6 socket appears as IPv4.
+    /// The client's address, which a trusted proxy may have named. An IPv4 peer of an IPv6 socket appears as IPv4.
     pub peer: SocketAddr,
     /// The local address that the client connected to, normalized like `peer`.
     pub local: SocketAddr,
@@ -121,11 +122,17 @@ pub type Preparation = std::pin::Pin<Box<dyn Future<Output = ()>>>;
 #[derive(Clone, Copy, Debug)]
 pub struct OverTls;
 
+/// Marks the extensions of a head whose client a trusted proxy has named.
+#[derive(Clone, Copy, Debug)]
+pub struct ViaProxy;
+
 /// An HTTP/2 connection, with the bytes already read from it.
 #[derive(Debug)]
 pub struct Http2Connection {
     pub(crate) socket: OwnedFd,
     pub(crate) unread: Bytes,
+    /// The client of its PROXY protocol header.
+    pub(crate) forwarded: Option<SocketAddr>,
 }
 
 /// Where an admitted request is handled.

@@ -12,6 +12,7 @@ mod connection;
 mod outgoing;
 mod plain;
 mod pool;
+mod proxied;
 mod receiving;
 mod ring;
 mod sending;
@@ -36,7 +37,8 @@ use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::stats::Stats;
 
 pub use admission::{
-    Admission, AdmissionError, AppPermit, ConnectionLimits, ConnectionPermit, LimitKey,
+    Admission, AdmissionError, AppPermit, ConnectionLimits, ConnectionPermit, ConnectionlessPermit,
+    LimitKey,
 };
 pub use outgoing::Outgoing;
 pub use service::{CloseReason, Flow, FrameLen, FrameService, Framing, SocketEndedBy};
@@ -105,6 +107,8 @@ pub struct Traffic {
     pub refused_draining: u64,
     /// Plaintext connections refused because TLS is required.
     pub refused_plain: u64,
+    /// Connections refused for an invalid PROXY protocol header.
+    pub refused_proxy_header: u64,
     /// Connections that started a TLS handshake.
     pub tls_opened: u64,
     /// TLS failures: a missing or wrong certificate, no common version, or corrupted records.
@@ -242,10 +246,9 @@ impl<F: Framing> Net<F> {
 
     /// The connections that are not closing.
     pub fn open_connections(&self) -> impl Iterator<Item = ConnectId> {
-        let open = self
-            .slots
-            .iter()
-            .filter(|(_, connection)| connection.phase == ConnectionPhase::Open);
+        let open = self.slots.iter().filter(|(_, connection)| {
+            connection.phase == ConnectionPhase::Open && !connection.awaits_proxy_header()
+        });
         open.map(|(key, _)| self.id(key))
     }
 
@@ -299,6 +302,7 @@ impl<F: Framing> Net<F> {
         stats.refused_per_ip_limit += traffic.refused_of_address;
         stats.refused_draining += traffic.refused_draining;
         stats.refused_without_tls += traffic.refused_plain;
+        stats.refused_proxy_header += traffic.refused_proxy_header;
         stats.tls_opened += traffic.tls_opened;
         stats.tls_faults += traffic.tls_faults;
         stats.dropped_stale_completion += errors.stale_completions;

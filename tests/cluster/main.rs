@@ -48,6 +48,7 @@ mod nacos_tools;
 mod observability;
 mod overrides;
 mod placement;
+mod proxies;
 mod pushes;
 mod refused_commands;
 mod releases;

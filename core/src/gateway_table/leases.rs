@@ -311,10 +311,10 @@ impl<H: GatewayHost> GatewayTable<H> {
         if let Some(&id) = self.leases.connections.get(client) {
             return Ok(id);
         }
-        let id = self.open(
+        let id = self.open_counted(
             ClientKind::Lease(Box::new(client.clone())),
-            caller.peer,
-            caller.peer,
+            (caller.peer, caller.peer),
+            (!client.is_imported_by(caller)).then_some(caller.peer.ip()),
         )?;
         self.leases.connections.insert(client.clone(), id);
         Ok(id)

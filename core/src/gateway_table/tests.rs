@@ -28,7 +28,7 @@ impl GatewayHost for Host {
     type Call = &'static str;
     type Permit = ();
 
-    fn admit(&self, _: IpAddr) -> Result<(), String> {
+    fn admit(&self, _: Option<IpAddr>) -> Result<(), String> {
         Ok(())
     }
 

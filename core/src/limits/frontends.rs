@@ -97,6 +97,8 @@ pub const CUT_OFF_LEASE_DELAY: Duration = Duration::from_secs(120);
 pub const NACOS_HTTP_CONNECTIONS_MAX: usize = 40_000;
 /// Maximum number of connectionless clients per address that one core's session tracks.
 pub const NACOS_CONNECTIONLESS_PER_ADDRESS_MAX: usize = 10_000;
+/// Maximum number of `X-Forwarded-For` entries that are examined, from the right.
+pub const FORWARDED_HOPS_MAX: usize = 32;
 /// Maximum number of clients per address that receive changes by UDP push, which uses file
 /// descriptors. Other clients only poll.
 pub const NACOS_UDP_CLIENTS_PER_ADDRESS_MAX: usize = 64;

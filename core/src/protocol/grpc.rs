@@ -60,6 +60,8 @@ pub trait GrpcOutput {
     fn shared(&mut self, bytes: Bytes);
     /// Asks for one call of [`GrpcConnection::on_sent`] when everything appended so far is sent.
     fn mark(&mut self);
+    /// Sees a valid HPACK block before the events of its call.
+    fn on_header_block(&mut self, _block: &[u8]) {}
     /// Handles an event.
     fn on_event(&mut self, event: GrpcEvent<'_>);
 }

@@ -7,10 +7,11 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::protocol::grpc::{GrpcConnection, GrpcEvent, GrpcOutput, Http2Error};
 
-use crate::net::{Outgoing, SocketEndedBy};
+use crate::net::{CloseReason, Outgoing, SocketEndedBy};
 
 use super::GrpcService;
 use super::closing::{self, Closing};
+use super::proxied::ProxiedGrpc;
 use super::send_queue::{GrpcSendQueue, PendingGrpcMessage};
 
 pub(super) struct GrpcClient<S: GrpcService> {
@@ -18,6 +19,7 @@ pub(super) struct GrpcClient<S: GrpcService> {
     pub(super) service: Rc<S>,
     pub(super) queue: Rc<GrpcSendQueue>,
     pub(super) connection: Rc<S::Connection>,
+    pub(super) proxied: Option<Box<ProxiedGrpc>>,
     pub(super) http2: GrpcConnection,
 }
 
@@ -31,6 +33,9 @@ impl<S: GrpcService> GrpcClient<S> {
         let had_output = self.http2.has_output();
         let (http2, mut out) = self.split(out);
         step(http2, &mut out).map_err(Closing::Error)?;
+        if self.proxied.as_ref().is_some_and(|it| it.is_refused) {
+            return Err(Closing::Ended(SocketEndedBy::Us(CloseReason::Limit)));
+        }
         // A reset can drop queued messages, which makes room and ends a stall.
         if had_output || self.http2.has_output() {
             self.queue.schedule_flush();
@@ -94,7 +99,8 @@ impl<S: GrpcService> GrpcClient<S> {
             out,
             service: &self.service,
             queue: &self.queue,
-            connection: &self.connection,
+            connection: &mut self.connection,
+            proxied: self.proxied.as_deref_mut(),
         };
         (&mut self.http2, output)
     }
@@ -105,7 +111,8 @@ pub(super) struct ClientOutput<'a, S: GrpcService> {
     out: &'a mut Outgoing,
     service: &'a Rc<S>,
     queue: &'a Rc<GrpcSendQueue>,
-    connection: &'a Rc<S::Connection>,
+    connection: &'a mut Rc<S::Connection>,
+    proxied: Option<&'a mut ProxiedGrpc>,
 }
 
 impl<S: GrpcService> GrpcOutput for ClientOutput<'_, S> {
@@ -124,6 +131,12 @@ impl<S: GrpcService> GrpcOutput for ClientOutput<'_, S> {
     fn mark(&mut self) {
         // Marks are reported in order, so they need no tag.
         self.out.mark(0);
+    }
+
+    fn on_header_block(&mut self, block: &[u8]) {
+        if let Some(proxied) = &mut self.proxied {
+            proxied.on_header_block(block, &**self.service, self.queue, self.connection);
+        }
     }
 
     fn on_event(&mut self, event: GrpcEvent<'_>) {

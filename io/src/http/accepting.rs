@@ -10,13 +10,13 @@ use rollcall_core::limits;
 use socket2::SockRef;
 
 use super::permits::{HttpPermit, HttpPermits};
-use super::transport::ConnectionOrigin;
+use super::transport::{ConnectionOrigin, PeerKind};
 use super::{HandoffChannel, HttpRefusal, HttpService, connection};
 use crate::executor::rt::{sleep, spawn};
 use crate::listener::{ListenError, RefusedPort, bind_all, bind_exclusive};
 use crate::net::{Admission, ConnectionPermit};
 use crate::runtime::{self, TcpStream};
-use crate::stream::{canonical, shut_down};
+use crate::stream::canonical;
 use crate::tls::PortTls;
 
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -147,10 +147,7 @@ impl Acceptor {
             }
             Err(refusal) => {
                 service.on_refused(peer, &refusal);
-                // A new socket has room for this. If not, the client just sees the close.
-                let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
-                let _ = SockRef::from(&stream).send_with_flags(&refusal.serialize(), flags);
-                shut_down(&stream, Shutdown::Both);
+                refusal.send_and_shut_down(&stream);
             }
         }
     }
@@ -164,14 +161,16 @@ impl Acceptor {
         let admission = self.admission.as_ref();
         let admitted = admission.map(|it| ConnectionPermit::acquire(it, peer.ip()));
         let admitted = admitted.transpose();
+        let of_proxy = admission.filter(|it| it.trusted_proxies().contains(peer.ip()));
         let origin = ConnectionOrigin {
             peer,
+            kind: of_proxy.cloned().map_or(PeerKind::Client, PeerKind::Proxy),
             local,
             tls: None,
             certificate: None,
             _admitted: admitted.map_err(|error| HttpRefusal::busy(error.to_string()))?,
         };
-        Ok((permits.acquire(peer.ip())?, origin))
+        Ok((permits.acquire(peer.ip(), origin.is_proxy())?, origin))
     }
 }
 
@@ -184,7 +183,7 @@ pub(super) async fn receive_handoffs<S: HttpService>(
 ) {
     loop {
         for transferred in handoff.next().await {
-            match permits.acquire(transferred.peer().ip()) {
+            match permits.acquire(transferred.peer().ip(), transferred.origin.is_proxy()) {
                 Ok(permit) => {
                     spawn(connection::resume(transferred, permit, Rc::clone(&service)));
                 }

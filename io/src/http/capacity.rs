@@ -97,6 +97,18 @@ struct ConnectionCounts {
     by_address: BTreeMap<AddressKey, AddressCounts>,
 }
 
+impl ConnectionCounts {
+    fn remove(&mut self, address: AddressKey) {
+        self.open -= 1;
+        if let Entry::Occupied(mut of_address) = self.by_address.entry(address) {
+            of_address.get_mut().open -= 1;
+            if of_address.get().open == 0 {
+                of_address.remove();
+            }
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 struct AddressCounts {
     open: usize,
@@ -118,33 +130,59 @@ impl From<HttpLimits> for HttpCapacity {
 }
 
 impl HttpCapacity {
-    /// Counts a connection if there is room for it.
-    pub(super) fn enter(&self, address: AddressKey) -> Result<RequestCounts, FullLimit> {
+    /// Counts a connection if there is room for it. A trusted proxy has no limit of its own.
+    pub(super) fn enter(
+        &self,
+        address: AddressKey,
+        is_proxy: bool,
+    ) -> Result<RequestCounts, FullLimit> {
         let mut connections = self.connections();
-        let of_address = connections.by_address.get(&address);
-        if of_address.is_some_and(|it| it.open >= self.limits.connections_per_address) {
-            return Err(FullLimit::Address);
+        if !is_proxy {
+            self.check_address(&connections, address)?;
         }
         if connections.open >= self.limits.connections {
             return Err(FullLimit::Port);
         }
-        connections.open += 1;
-        let of_address = connections.by_address.entry(address).or_default();
-        of_address.open += 1;
-        Ok(RequestCounts {
-            of_port: Arc::clone(&self.counts.requests),
-            of_address: Arc::clone(&of_address.requests),
-        })
+        Ok(self.add(&mut connections, address))
+    }
+
+    /// Moves a connection to the count of another address, if that has room.
+    pub(super) fn transfer(
+        &self,
+        from: AddressKey,
+        to: AddressKey,
+        is_proxy: bool,
+    ) -> Result<RequestCounts, FullLimit> {
+        let mut connections = self.connections();
+        if !is_proxy {
+            self.check_address(&connections, to)?;
+        }
+        connections.remove(from);
+        Ok(self.add(&mut connections, to))
     }
 
     pub(super) fn leave(&self, address: AddressKey) {
-        let mut connections = self.connections();
-        connections.open -= 1;
-        if let Entry::Occupied(mut of_address) = connections.by_address.entry(address) {
-            of_address.get_mut().open -= 1;
-            if of_address.get().open == 0 {
-                of_address.remove();
-            }
+        self.connections().remove(address);
+    }
+
+    fn check_address(
+        &self,
+        connections: &ConnectionCounts,
+        address: AddressKey,
+    ) -> Result<(), FullLimit> {
+        match connections.by_address.get(&address) {
+            Some(it) if it.open >= self.limits.connections_per_address => Err(FullLimit::Address),
+            _ => Ok(()),
+        }
+    }
+
+    fn add(&self, connections: &mut ConnectionCounts, address: AddressKey) -> RequestCounts {
+        connections.open += 1;
+        let of_address = connections.by_address.entry(address).or_default();
+        of_address.open += 1;
+        RequestCounts {
+            of_port: Arc::clone(&self.counts.requests),
+            of_address: Arc::clone(&of_address.requests),
         }
     }
 
@@ -193,15 +231,15 @@ mod tests {
         let second = first.clone();
         let address = |text: &str| AddressKey::grouped(text.parse().expect("an address"));
 
-        let here = first.enter(address("2001:db8::1")).expect("room");
-        let there = second.enter(address("2001:db8::2")).expect("room");
-        let other = second.enter(address("10.0.0.1")).expect("room");
+        let here = first.enter(address("2001:db8::1"), false).expect("room");
+        let there = second.enter(address("2001:db8::2"), false).expect("room");
+        let other = second.enter(address("10.0.0.1"), false).expect("room");
 
-        let refused = ["2001:db8::3", "10.0.0.2"].map(|it| first.enter(address(it)).err());
+        let refused = ["2001:db8::3", "10.0.0.2"].map(|it| first.enter(address(it), false).err());
         assert_eq!(refused, [Some(FullLimit::Address), Some(FullLimit::Port)]);
         here.begin();
         assert!(!there.has_room(&second.limits) && other.has_room(&second.limits));
         second.leave(address("10.0.0.1"));
-        assert!(first.enter(address("10.0.0.2")).is_ok());
+        assert!(first.enter(address("10.0.0.2"), false).is_ok());
     }
 }

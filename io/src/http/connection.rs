@@ -16,16 +16,17 @@ use hyper::StatusCode;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use rollcall_core::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
+use rollcall_core::protocol::proxy::{ProxyHeaderError, ProxyHeaderReader};
 
 use super::exchange::{Departure, Exchanges};
 use super::handoff::{Handoff, TransferredConnection};
 use super::long_target::LongTarget;
 use super::permits::{HttpPermit, StopMode};
 use super::refusal::Cutoff;
-use super::streaming;
 use super::timeouts::{Ending, TimeoutWatch};
-use super::transport::{ConnectionOrigin, HttpPhase, HttpStream, HttpTransport};
+use super::transport::{ConnectionOrigin, HttpPhase, HttpStream, HttpTransport, PeerKind};
 use super::{Http2Connection, HttpLimits, HttpRefusal, HttpResponse, HttpService};
+use super::{proxied, streaming};
 use crate::runtime::{TcpStream, Timer};
 use crate::stream::{duplicate_socket, shut_down};
 use crate::tls::{FIRST_BYTE, PeerCertificate, PortTls};
@@ -46,20 +47,21 @@ pub(super) async fn serve<S: HttpService>(
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(target: "rollcall_io::http::connection", %error, %peer, "cannot set TCP_NODELAY");
     }
-    let stream = match &tls {
-        None => HttpStream::Plain(stream),
-        Some(tls) => match Box::pin(negotiate_tls(stream, tls, &permit)).await {
-            Ok(stream) => stream,
-            Err(Some(refusal)) => return service.on_refused(peer, &refusal),
+    let (stream, unread) = if tls.is_none() && !origin.is_proxy() {
+        (HttpStream::Plain(stream), Bytes::new())
+    } else {
+        match Box::pin(negotiate(stream, tls.as_ref(), &mut origin, &permit)).await {
+            Ok(negotiated) => negotiated,
+            Err(Some(refusal)) => return service.on_refused(origin.peer, &refusal),
             Err(None) => return,
-        },
+        }
     };
     if let HttpStream::Tls(stream) = &stream {
         origin.tls = tls;
         origin.certificate =
             PeerCertificate::of(stream.get_ref().1.peer_certificates()).map(Arc::new);
     }
-    serve_stream(stream, Bytes::new(), permit, origin, service).await;
+    serve_stream(stream, unread, permit, origin, service).await;
 }
 
 /// Serves a connection that another server handed off.
@@ -103,7 +105,12 @@ async fn serve_stream<S: HttpService>(
             if let HttpStream::Plain(stream) = &*transport.stream.borrow()
                 && let Ok(socket) = duplicate_socket(stream)
             {
-                service.take_over(Http2Connection { socket, unread });
+                let forwarded = matches!(origin.kind, PeerKind::Forwarded { .. }).then_some(peer);
+                service.take_over(Http2Connection {
+                    socket,
+                    unread,
+                    forwarded,
+                });
             }
             return;
         }
@@ -144,32 +151,63 @@ async fn serve_stream<S: HttpService>(
     shut_down(transport.stream.borrow().socket(), Shutdown::Both);
 }
 
-/// Detects TLS from the first byte and completes the handshake, within the timeout for a request
-/// head. The error is `None` if the client has asked for nothing, as a TCP health check does.
+/// Reads what may precede HTTP: a PROXY protocol header, then a TLS handshake. Also returns the bytes
+/// of HTTP that it has read. The error is `None` if the client has asked for nothing, as a TCP health
+/// check does.
+async fn negotiate(
+    mut stream: TcpStream,
+    tls: Option<&PortTls>,
+    origin: &mut ConnectionOrigin,
+    permit: &HttpPermit,
+) -> Result<(HttpStream, Bytes), Option<HttpRefusal>> {
+    let mut reader = ProxyHeaderReader::default();
+    let header = proxied::read_header(&mut stream, &mut reader, origin, permit);
+    let unread = match within_head_timeout(header, permit).await {
+        Ok(unread) => unread,
+        Err(None) if reader.held().is_empty() => return Err(None),
+        Err(refusal) => {
+            let refusal = refusal.unwrap_or_else(|| ProxyHeaderError::INCOMPLETE.into());
+            refusal.send_and_shut_down(&stream);
+            return Err(Some(refusal));
+        }
+    };
+    let stream = match tls {
+        Some(tls) => within_head_timeout(negotiate_tls(stream, tls, &unread), permit).await?,
+        None => HttpStream::Plain(stream),
+    };
+    Ok((stream, unread))
+}
+
+/// Detects TLS from the first byte and completes the handshake. `unread` is never the start of one.
 async fn negotiate_tls(
     stream: TcpStream,
     tls: &PortTls,
-    permit: &HttpPermit,
+    unread: &[u8],
 ) -> Result<HttpStream, Option<HttpRefusal>> {
     let denied = |message: String| Some(HttpRefusal::new(StatusCode::FORBIDDEN, message));
-    let handshake = async {
-        let mut first = [0];
-        if !matches!(stream.peek(&mut first).await, Ok(1..)) {
-            return Err(None);
-        }
-        if first[0] != FIRST_BYTE {
-            return if tls.is_required {
-                Err(denied(
-                    "the client sent plaintext where TLS is required".into(),
-                ))
-            } else {
-                Ok(HttpStream::Plain(stream))
-            };
-        }
-        let accepted = tls.acceptor().accept(stream).await;
-        let accepted = accepted.map_err(|it| denied(format!("the TLS handshake failed: {it}")))?;
-        Ok(HttpStream::Tls(Box::new(accepted)))
-    };
+    let mut first = [0];
+    if unread.is_empty() && !matches!(stream.peek(&mut first).await, Ok(1..)) {
+        return Err(None);
+    }
+    if first[0] != FIRST_BYTE {
+        return if tls.is_required {
+            Err(denied(
+                "the client sent plaintext where TLS is required".into(),
+            ))
+        } else {
+            Ok(HttpStream::Plain(stream))
+        };
+    }
+    let accepted = tls.acceptor().accept(stream).await;
+    let accepted = accepted.map_err(|it| denied(format!("the TLS handshake failed: {it}")))?;
+    Ok(HttpStream::Tls(Box::new(accepted)))
+}
+
+/// Runs a handshake until the timeout for a request head, an eviction or a stop.
+async fn within_head_timeout<T>(
+    handshake: impl Future<Output = Result<T, Option<HttpRefusal>>>,
+    permit: &HttpPermit,
+) -> Result<T, Option<HttpRefusal>> {
     let mut handshake = pin!(handshake);
     let mut timer = Timer::new(permit.limits().receive);
     poll_fn(|context| {

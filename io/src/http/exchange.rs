@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::convert::Infallible;
 use std::future::pending;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use super::refusal::Cutoff;
 use super::transport::{ConnectionOrigin, HttpPhase, HttpProgress, HttpTransport};
 use super::{
     Admitted, HttpBody, HttpRefusal, HttpRequest, HttpResponse, HttpService, Interrupted,
-    LongQuery, RequestHead, head, long_target,
+    LongQuery, RequestHead, head, long_target, proxied,
 };
 use crate::buffer_budget::reserve_transfer;
 
@@ -52,8 +53,14 @@ impl<S: HttpService> Exchanges<'_, S> {
         let progress = &self.permit.progress;
         progress.enter(HttpPhase::Body);
         let wants_body = request.method() != Method::HEAD;
-        let mut response = self.answer(request).await.unwrap_or_else(|refusal| {
-            self.service.on_refused(self.origin.peer, &refusal);
+        let ((mut head, body), mut peer) = (request.into_parts(), self.origin.peer);
+        let (answered, _admitted) =
+            match proxied::admit_request(&mut head, &mut peer, self.origin, self.permit) {
+                Ok(admitted) => (self.answer(head, body, peer).await, admitted),
+                Err(refusal) => (Err(refusal), None),
+            };
+        let mut response = answered.unwrap_or_else(|refusal| {
+            self.service.on_refused(peer, &refusal);
             refusal.response()
         });
         progress.buffers.release_request();
@@ -68,8 +75,12 @@ impl<S: HttpService> Exchanges<'_, S> {
     }
 
     /// Admits on the head alone, so that a refused client sends no body and holds no memory.
-    async fn answer(&self, request: hyper::Request<Incoming>) -> Result<HttpResponse, HttpRefusal> {
-        let (mut head, body) = request.into_parts();
+    async fn answer(
+        &self,
+        mut head: RequestHead,
+        body: Incoming,
+        peer: SocketAddr,
+    ) -> Result<HttpResponse, HttpRefusal> {
         self.restore_target(&mut head)?;
         head::check_request(&mut head)?;
         if let Some(certificate) = self.origin.certificate.clone() {
@@ -84,10 +95,10 @@ impl<S: HttpService> Exchanges<'_, S> {
             *response.status_mut() = StatusCode::NO_CONTENT;
             Err(Box::new(response))
         } else {
-            if let Some(preparation) = self.service.prepare(&head, self.origin.peer) {
+            if let Some(preparation) = self.service.prepare(&head, peer) {
                 preparation.await;
             }
-            self.service.admit(&head, self.origin.peer)
+            self.service.admit(&head, peer)
         };
         let (context, urgency) = match admitted {
             Ok(Admitted::Here { context, urgency }) => (context, urgency),
@@ -115,7 +126,7 @@ impl<S: HttpService> Exchanges<'_, S> {
         let request = HttpRequest {
             head,
             body,
-            peer: self.origin.peer,
+            peer,
             local: self.origin.local,
             is_tls,
         };

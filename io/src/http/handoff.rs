@@ -190,7 +190,7 @@ pub(super) struct TransferredConnection {
     /// The TLS session, if there is one.
     tls_session: Option<Box<ServerConnection>>,
     unread: Bytes,
-    origin: ConnectionOrigin,
+    pub(super) origin: ConnectionOrigin,
 }
 
 impl TransferredConnection {

@@ -20,7 +20,7 @@ use rollcall_core::support::address_key::AddressKey;
 use slab::Slab;
 
 use super::buffers::{BufferTotals, ConnectionBuffers};
-use super::capacity::FullLimit;
+use super::capacity::{FullLimit, RequestCounts};
 use super::refusal::Cutoff;
 use super::transport::{HttpPhase, HttpProgress};
 use super::{HttpCapacity, HttpLimits, HttpRefusal};
@@ -141,19 +141,13 @@ impl HttpPermits {
     }
 
     /// A permit for a connection from `peer`, possibly by evicting another of this server.
-    pub(super) fn acquire(self: &Rc<Self>, peer: IpAddr) -> Result<HttpPermit, HttpRefusal> {
+    pub(super) fn acquire(
+        self: &Rc<Self>,
+        peer: IpAddr,
+        is_proxy: bool,
+    ) -> Result<HttpPermit, HttpRefusal> {
         let address = AddressKey::grouped(peer);
-        let requests = loop {
-            let full = match self.capacity.enter(address) {
-                Ok(requests) => break requests,
-                Err(full) => full,
-            };
-            // An address at its limit evicts one of its own connections, so that it does not
-            // displace other clients.
-            if !self.evict(|open| full == FullLimit::Port || open.address == address) {
-                return Err(HttpRefusal::busy("too many HTTP connections, retry"));
-            }
-        };
+        let requests = self.make_room(address, || self.capacity.enter(address, is_proxy))?;
         let buffers = ConnectionBuffers::new(Rc::clone(&self.buffers));
         let progress = Rc::new(HttpProgress::new(requests, buffers));
         let key = self.open.borrow_mut().insert(PermitEntry {
@@ -167,6 +161,25 @@ impl HttpPermits {
             key,
             progress,
         })
+    }
+
+    /// Evicts connections until `enter` has counted one of `address`.
+    fn make_room(
+        &self,
+        address: AddressKey,
+        enter: impl Fn() -> Result<RequestCounts, FullLimit>,
+    ) -> Result<RequestCounts, HttpRefusal> {
+        loop {
+            let full = match enter() {
+                Ok(requests) => return Ok(requests),
+                Err(full) => full,
+            };
+            // An address at its limit evicts one of its own connections, so that it does not
+            // displace other clients.
+            if !self.evict(|open| full == FullLimit::Port || open.address == address) {
+                return Err(HttpRefusal::busy("too many HTTP connections, retry"));
+            }
+        }
     }
 
     /// Evicts the first candidate that matches the filter. Returns whether there was one.
@@ -288,6 +301,19 @@ impl HttpPermit {
         self.permits.limits()
     }
 
+    /// Counts the connection of a proxy toward the limits of `client`. No request may be in progress.
+    pub(super) fn count_toward(&self, client: IpAddr, is_proxy: bool) -> Result<(), HttpRefusal> {
+        let (permits, to) = (&self.permits, AddressKey::grouped(client));
+        let from = permits.open.borrow()[self.key].address;
+        if from != to && !self.is_evicted() {
+            let requests =
+                permits.make_room(to, || permits.capacity.transfer(from, to, is_proxy))?;
+            self.progress.requests.replace(requests);
+            permits.open.borrow_mut()[self.key].address = to;
+        }
+        Ok(())
+    }
+
     /// Registers the waker to call when the connection must end.
     pub(super) fn register_waker(&self, waker: &Waker) {
         let registered = &mut self.permits.open.borrow_mut()[self.key].waker;
@@ -331,12 +357,34 @@ mod tests {
 
     /// One connection from each of the addresses `10.0.0.N`, the oldest first.
     fn connect<const N: usize>(permits: &Rc<HttpPermits>, addresses: [u8; N]) -> [HttpPermit; N] {
-        addresses.map(|last| permits.acquire([10, 0, 0, last].into()).expect("room"))
+        addresses.map(|last| {
+            permits
+                .acquire([10, 0, 0, last].into(), false)
+                .expect("room")
+        })
     }
 
     fn cut_off<const N: usize>(connections: &[HttpPermit; N]) -> [bool; N] {
         let connections = connections.each_ref();
         connections.map(|it| it.progress.cutoff().is_some())
+    }
+
+    #[test]
+    fn the_connections_of_a_proxy_count_toward_their_clients() {
+        let permits = HttpPermits::new(HttpCapacity::from(HttpLimits {
+            connections_per_address: 1,
+            ..HttpLimits::default()
+        }));
+        let connections =
+            [(); 3].map(|()| permits.acquire([10, 0, 0, 1].into(), true).expect("room"));
+
+        for (connection, last) in connections.iter().zip([2_u8, 3, 3]) {
+            connection
+                .count_toward([10, 0, 0, last].into(), false)
+                .expect("room");
+        }
+
+        assert_eq!(cut_off(&connections), [false, true, false]);
     }
 
     #[test]

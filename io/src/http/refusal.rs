@@ -1,10 +1,15 @@
 //! The refusals of the server itself: those for limits, timeouts and invalid heads.
 
+use std::net::Shutdown;
+
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
+use socket2::SockRef;
 
 use super::{HttpBody, HttpResponse, head};
+use crate::runtime::TcpStream;
+use crate::stream::shut_down;
 
 /// Why the server refused a request or closed a connection.
 #[derive(Debug)]
@@ -43,6 +48,13 @@ impl HttpRefusal {
         headers.insert(CONTENT_LENGTH, json.len().into());
         head::complete_response(&mut response);
         (head::serialize_response(&response) + &json).into()
+    }
+
+    /// Refuses a new socket, which has room for the response. If not, the client just sees the close.
+    pub(super) fn send_and_shut_down(&self, stream: &TcpStream) {
+        let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
+        let _ = SockRef::from(stream).send_with_flags(&self.serialize(), flags);
+        shut_down(stream, Shutdown::Both);
     }
 
     fn json(&self) -> String {

@@ -25,7 +25,7 @@ use super::capacity::RequestCounts;
 use super::long_target::LongTarget;
 use super::refusal::Cutoff;
 use super::{HttpLimits, Urgency, traffic};
-use crate::net::ConnectionPermit;
+use crate::net::{Admission, AppPermit, ConnectionPermit};
 use crate::runtime::TcpStream;
 use crate::stream::shut_down;
 use crate::sys;
@@ -37,6 +37,7 @@ const READ_BYTES: usize = 8 << 10;
 /// What a connection keeps when it moves to another server.
 pub(super) struct ConnectionOrigin {
     pub(super) peer: SocketAddr,
+    pub(super) kind: PeerKind,
     pub(super) local: SocketAddr,
     /// The port's TLS settings, if this connection uses TLS.
     pub(super) tls: Option<PortTls>,
@@ -44,6 +45,22 @@ pub(super) struct ConnectionOrigin {
     pub(super) certificate: Option<Arc<PeerCertificate>>,
     /// Counts the connection toward the configured limit of its address.
     pub(super) _admitted: Option<ConnectionPermit>,
+}
+
+impl ConnectionOrigin {
+    pub(super) fn is_proxy(&self) -> bool {
+        matches!(self.kind, PeerKind::Proxy(_))
+    }
+}
+
+/// Whose address [`ConnectionOrigin::peer`] is.
+pub(super) enum PeerKind {
+    /// A client that has connected by itself.
+    Client,
+    /// A trusted proxy, whose requests may come from many clients.
+    Proxy(Arc<Admission>),
+    /// The client of a PROXY protocol header.
+    Forwarded { _admitted: AppPermit },
 }
 
 /// The phase of a connection, which selects its timeout.
@@ -81,7 +98,7 @@ pub(super) struct HttpProgress {
     has_request_line: Cell<bool>,
     /// The limit that ends the connection.
     cutoff: Cell<Option<Cutoff>>,
-    requests: RequestCounts,
+    pub(super) requests: RefCell<RequestCounts>,
     pub(super) buffers: ConnectionBuffers,
 }
 
@@ -95,7 +112,7 @@ impl HttpProgress {
             written_bytes: Cell::default(),
             has_request_line: Cell::default(),
             cutoff: Cell::default(),
-            requests,
+            requests: requests.into(),
             buffers,
         }
     }
@@ -103,8 +120,8 @@ impl HttpProgress {
     pub(super) fn enter(&self, phase: HttpPhase) {
         let ordinary = HttpPhase::Answering(Urgency::Ordinary);
         match (self.phase.replace(phase) == ordinary, phase == ordinary) {
-            (false, true) => self.requests.begin(),
-            (true, false) => self.requests.end(),
+            (false, true) => self.requests.borrow().begin(),
+            (true, false) => self.requests.borrow().end(),
             _ => {}
         }
         self.since.set(Instant::now());
@@ -117,7 +134,7 @@ impl HttpProgress {
 
     /// Starts handling a request. Returns false if too many of its kind are in progress.
     pub(super) fn begin_request(&self, urgency: Urgency, limits: &HttpLimits) -> bool {
-        let has_room = urgency == Urgency::Vital || self.requests.has_room(limits);
+        let has_room = urgency == Urgency::Vital || self.requests.borrow().has_room(limits);
         if has_room {
             self.enter(HttpPhase::Answering(urgency));
         }

@@ -1,6 +1,7 @@
 //! Turns accepted sockets into connections: applies the limits, refuses, and pauses accepting while
 //! the table is full.
 
+use std::fmt::Display;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
@@ -13,6 +14,7 @@ use socket2::SockRef;
 use crate::listener;
 use crate::log_limit::LogLimiter;
 
+use super::proxied::ProxiedSocket;
 use super::tls_mode::ConnectionTls;
 use super::{
     Admission, AdmissionError, Deadline, FrameService, Framing, Net, NetConnection, SocketKey,
@@ -23,7 +25,7 @@ const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether this core is accepting, and the limits that it applies.
 pub(super) struct AcceptControl {
-    admission: Arc<Admission>,
+    pub(super) admission: Arc<Admission>,
     state: AcceptState,
     refusal_log: LogLimiter,
 }
@@ -61,7 +63,7 @@ impl AcceptControl {
         }
     }
 
-    fn log_refusal(&self, now: Instant, peer: SocketAddr, refusal: AdmissionError) {
+    pub(super) fn log_refusal(&self, now: Instant, peer: SocketAddr, refusal: impl Display) {
         let Some(suppressed) = self.refusal_log.allow_at(now) else {
             return;
         };
@@ -72,11 +74,20 @@ impl AcceptControl {
 
 impl<F: Framing> Net<F> {
     /// Takes over a connection that was accepted elsewhere, with the bytes already read from it.
-    pub fn adopt<S: FrameService<F>>(&mut self, socket: OwnedFd, unread: &[u8], service: &mut S) {
+    /// `forwarded` is the client of its PROXY protocol header.
+    pub fn adopt<S: FrameService<F>>(
+        &mut self,
+        socket: OwnedFd,
+        unread: &[u8],
+        forwarded: Option<SocketAddr>,
+        service: &mut S,
+    ) {
         let Some(key) = self.on_accepted(socket, service) else {
             return;
         };
-        if let Some(connection) = self.slots.find(key) {
+        if self.open_proxied(key, forwarded, service)
+            && let Some(connection) = self.slots.find(key)
+        {
             // The previous owner has established that it is plaintext.
             connection.tls_mode = ConnectionTls::Plain;
             connection.partial.extend_from_slice(unread);
@@ -106,6 +117,12 @@ impl<F: Framing> Net<F> {
         if self.settings.tls.is_some() {
             connection.tls_mode = ConnectionTls::Undetected;
         }
+        let is_proxy = self
+            .accepting
+            .admission
+            .trusted_proxies()
+            .contains(peer.ip());
+        connection.proxied = is_proxy.then(|| ProxiedSocket::new(peer.ip(), local));
         let key = self.slots.insert(connection);
         // This fails only for a dead socket, whose end is reported soon.
         let _ = listener::spread_keepalive(&socket, key.slot as usize);
@@ -117,7 +134,9 @@ impl<F: Framing> Net<F> {
             return None;
         }
         self.traffic.opened += 1;
-        service.opened(self.id(key), peer, local);
+        if !is_proxy {
+            service.opened(self.id(key), peer, local);
+        }
         self.schedule(key, Deadline::Idle);
         self.update_reading(key);
         if self.slots.is_full() {
@@ -171,7 +190,10 @@ impl<F: Framing> Net<F> {
             return;
         };
         self.traffic.closed += 1;
-        self.accepting.admission.leave(connection.peer.ip());
+        let proxy = connection.proxied.as_ref().map(|it| it.proxy);
+        self.accepting
+            .admission
+            .leave(proxy.unwrap_or(connection.peer.ip()));
         self.partial_bytes -= connection.partial_bytes();
         let NetConnection { out, partial, .. } = *connection;
         self.pool.recycle_partial(partial);

@@ -5,24 +5,27 @@
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rollcall_core::limits;
 use rollcall_core::support::address_key::AddressKey;
+use rollcall_core::support::networks::Networks;
 
 /// The connection limits. 0 means unlimited.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectionLimits {
     /// For the whole process.
     pub connections: usize,
-    /// Per address. Loopback is never limited.
+    /// Per address. The sockets of loopback and of trusted proxies are exempt.
     pub per_address: usize,
     /// Per application, for clients that name theirs when they connect.
     pub per_app: usize,
     /// Overrides for individual addresses and applications, keyed by their text.
     pub overrides: BTreeMap<Box<str>, usize>,
+    /// The peers that may name the address of their clients.
+    pub trusted_proxies: Networks,
 }
 
 /// The counts and their limits.
@@ -46,6 +49,20 @@ pub enum LimitKey {
     Connectionless(AddressKey),
 }
 
+impl LimitKey {
+    fn remedy(&self) -> &'static str {
+        match self {
+            Self::Address(_) => {
+                "; raise [session] connections_per_ip_max or connections_max_of, or add a load balancer at this address to [access] trusted_proxies"
+            }
+            Self::App(_) => "",
+            Self::Connectionless(_) => {
+                "; if this address is a load balancer, add it to [access] trusted_proxies and have it send X-Forwarded-For or a PROXY protocol header"
+            }
+        }
+    }
+}
+
 impl fmt::Display for LimitKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -66,7 +83,7 @@ pub enum AdmissionError {
         limit: usize,
     },
     /// An address or an application has reached its limit.
-    #[error("{limit} connections {key} are open, which is the limit")]
+    #[error("{limit} connections {key} are open, which is the limit{}", key.remedy())]
     PerKey {
         /// The address or application.
         key: LimitKey,
@@ -90,11 +107,26 @@ impl Admission {
         self.connections.load(Ordering::Relaxed)
     }
 
+    /// The peers that may name the address of their clients.
+    pub fn trusted_proxies(&self) -> &Networks {
+        &self.limits.trusted_proxies
+    }
+
+    /// Whether the sockets of this peer are exempt from the limit per address.
+    fn is_exempt(&self, peer: IpAddr) -> bool {
+        let key = AddressKey::exact(peer);
+        key.is_loopback()
+            || self.trusted_proxies().contains(peer)
+                && !self.limits.overrides.contains_key(&*key.to_string())
+    }
+
     pub(crate) fn enter(&self, address: IpAddr) -> Result<(), AdmissionError> {
         let before = self.connections.fetch_add(1, Ordering::Relaxed);
         let limit = self.limits.connections;
         let result = if limit > 0 && before >= limit {
             Err(AdmissionError::Connections { limit })
+        } else if self.is_exempt(address) {
+            Ok(())
         } else {
             self.count(&LimitKey::Address(AddressKey::exact(address)))
         };
@@ -106,7 +138,17 @@ impl Admission {
 
     pub(crate) fn leave(&self, address: IpAddr) {
         self.connections.fetch_sub(1, Ordering::Relaxed);
-        self.forget(&LimitKey::Address(AddressKey::exact(address)));
+        if !self.is_exempt(address) {
+            self.forget(&LimitKey::Address(AddressKey::exact(address)));
+        }
+    }
+
+    /// Counts a connection toward the limit of an address that a proxy has named. None is exempt.
+    pub(crate) fn acquire_forwarded(
+        self: &Arc<Self>,
+        address: IpAddr,
+    ) -> Result<AppPermit, AdmissionError> {
+        self.acquire(LimitKey::Address(AddressKey::exact(address)))
     }
 
     /// Counts a connection toward an application's limit, or refuses it.
@@ -164,7 +206,6 @@ impl Admission {
         } = &self.limits;
         let own = |name: &str| overrides.get(name).copied();
         let limit = match key {
-            LimitKey::Address(address) if address.is_loopback() => 0,
             LimitKey::Address(_) if overrides.is_empty() => *per_address,
             LimitKey::Address(address) => own(&address.to_string()).unwrap_or(*per_address),
             LimitKey::App(app) if app.is_empty() => 0,
@@ -175,8 +216,7 @@ impl Admission {
     }
 }
 
-/// Counts one connection toward the limit of an application, or of an address's connectionless
-/// clients, until dropped.
+/// Counts one connection toward the limit of one [`LimitKey`] until dropped.
 #[derive(Debug)]
 pub struct AppPermit {
     admission: Arc<Admission>,
@@ -208,6 +248,39 @@ impl ConnectionPermit {
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.admission.leave(self.address);
+    }
+}
+
+/// Counts a client that has no socket until dropped.
+#[derive(Debug)]
+pub struct ConnectionlessPermit {
+    _connection: ConnectionPermit,
+    _of_address: [Option<AppPermit>; 2],
+}
+
+impl ConnectionlessPermit {
+    /// Counts a client toward the limit of the process and those of its address, if it has one.
+    pub fn acquire(
+        admission: &Arc<Admission>,
+        address: Option<IpAddr>,
+    ) -> Result<Self, AdmissionError> {
+        // The address may be a forwarded one, which must not get an exemption.
+        let forwarded = address
+            .filter(|&it| !admission.trusted_proxies().is_empty() && admission.is_exempt(it));
+        Ok(Self {
+            _connection: ConnectionPermit::acquire(
+                admission,
+                address.unwrap_or(Ipv4Addr::LOCALHOST.into()),
+            )?,
+            _of_address: [
+                forwarded
+                    .map(|it| admission.acquire_forwarded(it))
+                    .transpose()?,
+                address
+                    .map(|it| admission.acquire_connectionless(it))
+                    .transpose()?,
+            ],
+        })
     }
 }
 
@@ -243,6 +316,29 @@ mod tests {
         admission.leave(address(1));
         assert_eq!(admission.enter(address(1)), Ok(()));
         assert_eq!(admission.connections(), 4);
+    }
+
+    #[test]
+    fn a_trusted_proxy_is_exempt_and_a_forwarded_loopback_address_is_not() {
+        let admission = Admission::new(ConnectionLimits {
+            per_address: 1,
+            trusted_proxies: Networks::parse(["10.0.0.1"].into_iter()).expect("an address"),
+            ..ConnectionLimits::default()
+        });
+        let loopback = IpAddr::from(Ipv4Addr::LOCALHOST);
+        for peer in [address(1), address(1), loopback, loopback] {
+            assert_eq!(admission.enter(peer), Ok(()));
+        }
+
+        let first = admission.acquire_forwarded(loopback).expect("room");
+        let refusal = admission
+            .acquire_forwarded(loopback)
+            .expect_err("the limit");
+        assert!(refusal.to_string().ends_with("[access] trusted_proxies"));
+        assert!(ConnectionlessPermit::acquire(&admission, Some(loopback)).is_err());
+        assert!(ConnectionlessPermit::acquire(&admission, None).is_ok());
+        drop(first);
+        assert!(ConnectionlessPermit::acquire(&admission, Some(loopback)).is_ok());
     }
 
     #[test]

@@ -13,6 +13,7 @@ use std::time::Duration;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::ConnectId;
+use rollcall_core::protocol::proxy::ProxyHeaderError;
 
 use super::tls_mode::ConnectionTls;
 use super::{
@@ -23,7 +24,13 @@ use super::{
 impl<F: Framing> Net<F> {
     /// Starts closing an open connection. Queued output is written first if `ended_by` allows it.
     pub(super) fn end(&mut self, key: SocketKey, ended_by: SocketEndedBy) {
-        if ended_by.flushes() {
+        if self
+            .slots
+            .find(key)
+            .is_some_and(|it| it.phase == ConnectionPhase::Open && it.has_partial_proxy_header())
+        {
+            self.refuse_proxy_header(key, ProxyHeaderError::INCOMPLETE);
+        } else if ended_by.flushes() {
             self.flush_and_close(key, ended_by);
         } else {
             self.abort(key, ended_by);
@@ -52,6 +59,9 @@ impl<F: Framing> Net<F> {
         else {
             return;
         };
+        if connection.awaits_proxy_header() {
+            return self.release(key);
+        }
         let unreported = if ended_by == SocketEndedBy::Peer || !ended_by.flushes() {
             // Bounded by the connections: each ends once.
             self.ended.push_back((key, ended_by));
@@ -96,6 +106,7 @@ impl<F: Framing> Net<F> {
             return;
         };
         match connection.phase {
+            ConnectionPhase::Open if connection.awaits_proxy_header() => {}
             // Bounded by the connections: each ends once.
             ConnectionPhase::Open => self.ended.push_back((key, ended_by)),
             ConnectionPhase::Flushing(Some(unreported)) => self.ended.push_back((key, unreported)),

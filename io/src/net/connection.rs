@@ -6,6 +6,7 @@ use std::time::Duration;
 use rollcall_core::machine::Instant;
 
 use super::outgoing::{InFlightSend, Outgoing};
+use super::proxied::ProxiedSocket;
 use super::service::SocketEndedBy;
 use super::settings::NetOptions;
 use super::slots::Deadline;
@@ -15,6 +16,7 @@ use super::tls_mode::ConnectionTls;
 #[derive(Debug)]
 pub(crate) struct NetConnection {
     pub(crate) peer: SocketAddr,
+    pub(crate) proxied: Option<Box<ProxiedSocket>>,
     pub(crate) tls_mode: ConnectionTls,
     pub(crate) opened_at: Instant,
     pub(crate) received_at: Instant,
@@ -74,6 +76,7 @@ impl NetConnection {
     pub(crate) fn new(peer: SocketAddr, now: Instant) -> Self {
         Self {
             peer,
+            proxied: None,
             tls_mode: ConnectionTls::Plain,
             opened_at: now,
             received_at: now,
@@ -95,6 +98,16 @@ impl NetConnection {
             turn: 0,
             turn_bytes: 0,
         }
+    }
+
+    /// Whether its client is still unknown, so that the service has not seen it.
+    pub(crate) fn awaits_proxy_header(&self) -> bool {
+        self.proxied.as_ref().is_some_and(|it| it.reader.is_some())
+    }
+
+    /// Whether only a part of a PROXY protocol header has arrived.
+    pub(crate) fn has_partial_proxy_header(&self) -> bool {
+        self.awaits_proxy_header() && self.bytes_in > 0
     }
 
     /// Whether to receive. A closing connection receives only to discard.
@@ -133,7 +146,7 @@ impl NetConnection {
     }
 
     fn has_partial(&self) -> bool {
-        !self.partial.is_empty() || self.tls_mode.has_partial()
+        !self.partial.is_empty() || self.tls_mode.has_partial() || self.has_partial_proxy_header()
     }
 
     /// Bytes queued and in flight.

@@ -235,7 +235,14 @@ impl PlainSockets {
                 if len < scratch.len() {
                     self.reading = None;
                 }
-                return Some(SocketEvent::Received(key, Chunk { buffer: 0, len }));
+                return Some(SocketEvent::Received(
+                    key,
+                    Chunk {
+                        buffer: 0,
+                        len,
+                        skipped: 0,
+                    },
+                ));
             }
             Err(error)
                 if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) =>
@@ -332,7 +339,7 @@ impl SocketTransport for PlainSockets {
     }
 
     fn bytes(&self, chunk: &Chunk) -> &[u8] {
-        &self.scratch[..chunk.len]
+        &self.scratch[chunk.skipped..chunk.len]
     }
 
     fn recycle(&mut self, _: Chunk) {}

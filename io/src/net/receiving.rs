@@ -93,7 +93,12 @@ impl<F: Framing> Net<F> {
         waited | self.report_closes(service)
     }
 
-    fn on_received<S: FrameService<F>>(&mut self, key: SocketKey, chunk: Chunk, service: &mut S) {
+    fn on_received<S: FrameService<F>>(
+        &mut self,
+        key: SocketKey,
+        mut chunk: Chunk,
+        service: &mut S,
+    ) {
         self.traffic.bytes_in += chunk.len as u64;
         let Some(connection) = self.slots.find(key) else {
             return self.transport.recycle(chunk);
@@ -117,7 +122,16 @@ impl<F: Framing> Net<F> {
             }
             return;
         }
-        if matches!(connection.tls_mode, ConnectionTls::Undetected) {
+        let is_undetected = |it: &NetConnection| matches!(it.tls_mode, ConnectionTls::Undetected);
+        let may_be_tls = if connection.awaits_proxy_header() {
+            if !self.read_proxy_header(key, &mut chunk, service) {
+                return self.transport.recycle(chunk);
+            }
+            self.slots.find(key).is_some_and(|it| is_undetected(it))
+        } else {
+            is_undetected(connection)
+        };
+        if may_be_tls {
             let first = self.transport.bytes(&chunk)[0];
             if !self.detect_tls(key, first) {
                 return self.transport.recycle(chunk);

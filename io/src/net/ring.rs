@@ -226,7 +226,14 @@ impl NetRing {
             (1.., Some(buffer)) => {
                 let len =
                     usize::try_from(completion.result).expect("the result is positive in this arm");
-                Some(SocketEvent::Received(key, Chunk { buffer, len }))
+                Some(SocketEvent::Received(
+                    key,
+                    Chunk {
+                        buffer,
+                        len,
+                        skipped: 0,
+                    },
+                ))
             }
             (result, buffer) => {
                 buffer
@@ -356,7 +363,7 @@ impl SocketTransport for NetRing {
     }
 
     fn bytes(&self, chunk: &Chunk) -> &[u8] {
-        self.buffers.bytes(chunk)
+        &self.buffers.bytes(chunk)[chunk.skipped..]
     }
 
     fn recycle(&mut self, chunk: Chunk) {

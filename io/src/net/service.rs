@@ -34,6 +34,10 @@ pub trait FrameService<F: Framing> {
     /// A connection was accepted. `local` identifies the listener.
     fn opened(&mut self, id: ConnectId, peer: SocketAddr, local: SocketAddr);
 
+    /// The connection began with a PROXY protocol header, so its client is not local whatever its
+    /// address. Called after `opened`.
+    fn on_forwarded(&mut self, _id: ConnectId) {}
+
     /// The client presented a certificate. Called before its first frame.
     fn on_certificate(&mut self, _id: ConnectId, _certificate: &PeerCertificate) {}
 

@@ -47,6 +47,8 @@ pub(crate) struct Chunk {
     pub(crate) buffer: u16,
     /// The number of bytes received.
     pub(crate) len: usize,
+    /// How many of them were a PROXY protocol header, which [`SocketTransport::bytes`] leaves out.
+    pub(crate) skipped: usize,
 }
 
 /// The socket operations of a core. Requested operations start with [`SocketTransport::submit`].

@@ -24,6 +24,7 @@ mod masked;
 mod meta;
 mod misspelled;
 mod nacos;
+mod network_list;
 mod node;
 mod peer_list;
 pub mod redaction;

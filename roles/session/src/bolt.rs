@@ -5,6 +5,7 @@ pub mod cancel;
 mod connection_changes;
 mod trace;
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_base::runtime::change_trace::ChangeTracer;
@@ -61,6 +62,8 @@ pub struct ClientHandler {
     zone: Name,
     listeners: Vec<Box<dyn ConnectionListener>>,
     cancel_policy: CancelPolicy,
+    /// The connections whose client a trusted proxy has named.
+    forwarded: BTreeSet<ConnectId>,
     /// Checks the access keys of Bolt requests.
     pub permissions: BoltPermissions,
     /// Traces Bolt requests and their responses.
@@ -79,6 +82,10 @@ impl FrameService<Bolt> for ClientHandler {
             peer,
             local,
         });
+    }
+
+    fn on_forwarded(&mut self, connect_id: ConnectId) {
+        self.forwarded.insert(connect_id);
     }
 
     fn on_certificate(&mut self, connect_id: ConnectId, certificate: &PeerCertificate) {
@@ -138,6 +145,7 @@ impl FrameService<Bolt> for ClientHandler {
     fn closed(&mut self, connect_id: ConnectId, closed_by: SocketEndedBy) {
         self.permissions.on_closed(connect_id);
         self.tracer.on_closed(connect_id);
+        self.forwarded.remove(&connect_id);
         self.on_connection_change(ConnectionChange::Closed(connect_id, closed_by));
         let closed_by = closed_by.into();
         self.engine.enqueue(Event::Closed {
@@ -164,6 +172,7 @@ impl ClientHandler {
             zone,
             listeners,
             cancel_policy,
+            forwarded: BTreeSet::new(),
             permissions: BoltPermissions::default(),
             tracer: CallTracer::default(),
             is_stopping: false,
@@ -236,7 +245,10 @@ impl ClientHandler {
         if let ClientRequest::CancelAddresses(connections) = &request {
             self.stats.requests_cancel_address += 1;
             let peer = self.peer_ip(connect_id);
-            let is_allowed = peer.is_some_and(|peer| self.cancel_policy.allows(peer));
+            let is_forwarded = self.forwarded.contains(&connect_id);
+            let is_allowed = peer
+                .filter(|it| !(is_forwarded && it.is_loopback()))
+                .is_some_and(|peer| self.cancel_policy.allows(peer));
             let should_log = || self.should_log(peer?, "", "cancel");
             CancelPolicy::log_request(peer, connections, is_allowed, should_log);
             if !is_allowed {

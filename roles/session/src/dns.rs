@@ -250,7 +250,11 @@ impl Dns {
                 none.insert(ListWatcher::new(
                     &self.gateway,
                     ClientKind::Cache,
-                    Endpoints { peer, local },
+                    Endpoints {
+                        peer,
+                        local,
+                        is_forwarded: false,
+                    },
                     sink,
                 )?)
             }

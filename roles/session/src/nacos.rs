@@ -266,6 +266,10 @@ impl grpc::GrpcService for Nacos {
         self.gateway.open_grpc(peer, local, line)
     }
 
+    fn on_forwarded(&self, connection: &GrpcClient) {
+        connection.is_forwarded.set(true);
+    }
+
     fn on_certificate(&self, connection: &GrpcClient, certificate: &PeerCertificate) {
         self.gateway.on_certificate(connection, certificate);
     }

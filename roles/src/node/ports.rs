@@ -151,6 +151,7 @@ fn http_admission(config: &Config) -> Arc<Admission> {
     Admission::new(ConnectionLimits {
         per_address: config.session.connections_per_ip_max as usize,
         overrides: config.session.connections_max_of.0.clone(),
+        trusted_proxies: config.access.trusted_proxies.0.clone(),
         ..ConnectionLimits::default()
     })
 }

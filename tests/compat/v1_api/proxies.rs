@@ -1,4 +1,4 @@
-//! The HTTP APIs behind nginx and HAProxy, with their default settings.
+//! Nodes behind nginx and HAProxy: with their default settings, and as trusted proxies.
 
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -6,10 +6,15 @@ use std::process::{Child, Command, Stdio};
 
 use rollcall_tests::addresses::free_port;
 use rollcall_tests::events::values;
-use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
+use rollcall_tests::grpc::NacosGrpcClient;
+use rollcall_tests::{
+    Certificates, Cluster, Options, RawClient, Registration, Rollcall, eventually, http,
+};
 use tempfile::TempDir;
 
 use super::{SHOP, put};
+
+const TRUSTED: &str = "127.0.0.77";
 
 /// A child process that is killed on drop.
 struct Running(Child);
@@ -53,6 +58,22 @@ impl Proxy {
         for (index, node) in nodes.iter().enumerate() {
             config += &format!(" server n{index} {}\n", node.nacos());
         }
+        Self::start(
+            "haproxy",
+            &["-db", "-n", "100", "-f", "config"],
+            &config,
+            address,
+        )
+    }
+
+    /// HAProxy in front of one port. It connects from [`TRUSTED`].
+    fn trusted_haproxy(port: SocketAddr, mode: &str, server_options: &str) -> Self {
+        let address = free_port(Ipv4Addr::LOCALHOST);
+        let config = format!(
+            "listen registry\n mode {mode}\n bind {address}\n \
+             timeout connect 150s\n timeout client 150s\n timeout server 150s\n \
+             server node {port} source {TRUSTED} {server_options}\n"
+        );
         Self::start(
             "haproxy",
             &["-db", "-n", "100", "-f", "config"],
@@ -184,4 +205,74 @@ fn each_request_of_a_provider_may_reach_another_node_behind_haproxy() {
     }
     succeed("DELETE", "/nacos/v1/ns/instance", instance, "ok");
     eventually("the instance is gone", || lists_only(&[]));
+}
+
+#[test]
+fn trusted_proxies_name_the_client_on_every_port() {
+    let certificates = Certificates::new();
+    let options = Options::cores(2)
+        .with_nacos()
+        .set("access.trusted_proxies", TRUSTED)
+        .set("access.open", "bolt,nacos");
+    let node = Rollcall::with(certificates.with_client_tls(options));
+    let identity = certificates.file("haproxy.pem");
+    let parts = ["client.pem", "client.key"]
+        .map(|it| std::fs::read(certificates.file(it)).expect("a file"));
+    std::fs::write(&identity, parts.concat()).expect("a file");
+    let over_tls = format!(
+        "send-proxy-v2 proxy-v2-options crc32c ssl verify none crt {}",
+        identity.display()
+    );
+    let mut services = (0..).map(|number| format!("s{number}"));
+    let mut check = |proxy: Proxy, register: fn(SocketAddr, &str)| {
+        let service = services.next().expect("a name");
+        register(proxy.address, &service);
+        let path = format!("/api/history?service={service}");
+        let client =
+            || http::get(node.addresses.session, &path).json()["entries"][0]["client"].clone();
+        eventually("the history has the change", || client().is_string());
+        assert_eq!(
+            client().as_str().and_then(|it| it.split(':').next()),
+            Some("127.0.0.1"),
+            "{service}"
+        );
+    };
+
+    for options in ["send-proxy", "send-proxy-v2", &over_tls] {
+        let haproxy = |port| Proxy::trusted_haproxy(port, "tcp", options);
+        check(haproxy(node.addresses.bolt), register_by_bolt);
+        check(haproxy(node.nacos_grpc()), register_by_grpc);
+        check(haproxy(node.nacos()), register_by_http);
+        check(haproxy(node.addresses.session), register_by_http);
+    }
+    check(
+        Proxy::trusted_haproxy(node.nacos(), "tcp", "send-proxy"),
+        register_by_grpc,
+    );
+    let forwarding =
+        |port, options| Proxy::trusted_haproxy(port, "http\n option forwardfor", options);
+    check(forwarding(node.nacos(), ""), register_by_http);
+    check(forwarding(node.nacos_grpc(), "proto h2"), register_by_grpc);
+    let directives = format!(
+        "proxy_bind {TRUSTED}; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;"
+    );
+    check(Proxy::nginx(node.nacos(), &directives), register_by_http);
+}
+
+/// The client claims another address, which must not count.
+fn register_by_http(server: SocketAddr, service: &str) {
+    let path = format!("/v1/services/{service}/a.invalid:80");
+    let reply = http::request_with(server, "PUT", &path, "X-Forwarded-For: 192.0.2.9\r\n");
+    assert_eq!(reply.status, 200, "{reply:?}");
+}
+
+fn register_by_grpc(server: SocketAddr, service: &str) {
+    let instance = serde_json::json!({"ip": "a.invalid", "port": 80});
+    let response = NacosGrpcClient::connect(server).register(service, &instance);
+    assert_eq!(response["resultCode"], 200, "{service}: {response}");
+}
+
+fn register_by_bolt(server: SocketAddr, service: &str) {
+    let publisher = Registration::new(service, "a").publish(Some(&["a.invalid:80".into()]));
+    RawClient::connect(server).register_ok(&publisher);
 }

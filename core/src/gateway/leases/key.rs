@@ -25,6 +25,16 @@ impl LeaseClient {
     pub(crate) fn is_provider(&self) -> bool {
         matches!(self.subject, LeaseSubject::Provider { .. })
     }
+
+    /// Whether it is a placeholder that an administrator keeps. One address sends those of all hosts.
+    pub fn is_imported_by(&self, caller: &Caller) -> bool {
+        let has_key = caller
+            .principal
+            .as_ref()
+            .is_some_and(|it| &*it.name == placeholder::KEY);
+        (caller.is_operator || has_key)
+            && matches!(&self.subject, LeaseSubject::Provider { name, .. } if placeholder::register_id(name).is_some())
+    }
 }
 
 /// Identifies a lease in the cluster. The clusters of one service sort next to each other.

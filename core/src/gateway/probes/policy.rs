@@ -1,38 +1,14 @@
 //! Decides which addresses a node may probe for a client.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::Arc;
-
-use ipnet::IpNet;
 
 use crate::model::names::NodeId;
+use crate::support::networks::Networks;
 
 use super::node_ports::NodePorts;
 
 /// The networks to which probes are restricted. Without any, they may go to all networks.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ProbeNetworks(Arc<[IpNet]>);
-
-impl ProbeNetworks {
-    /// Parses networks such as `10.1.0.0/16`, and single addresses. Returns `None` if one is
-    /// invalid.
-    pub fn parse<'a>(texts: impl Iterator<Item = &'a str>) -> Option<Self> {
-        let networks = texts.map(|text| match text.parse::<IpAddr>() {
-            Ok(ip) => Some(IpNet::from(ip.to_canonical())),
-            Err(_) => text.parse().ok().map(|network: IpNet| network.trunc()),
-        });
-        networks.collect::<Option<_>>().map(Self)
-    }
-
-    /// The networks in their text form.
-    pub fn texts(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(IpNet::to_string)
-    }
-
-    fn contains(&self, ip: IpAddr) -> bool {
-        self.0.is_empty() || self.0.iter().any(|network| network.contains(&ip))
-    }
-}
+pub type ProbeNetworks = Networks;
 
 /// Where the nodes of the cluster are, as seen from one of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -86,7 +62,7 @@ impl ProbePolicy {
                 return Err(SkipReason::NotLocal);
             }
         }
-        let is_listed = self.networks.contains(ip);
+        let is_listed = self.networks.is_empty() || self.networks.contains(ip);
         is_listed.then_some(()).ok_or(SkipReason::OutsideNetworks)
     }
 }

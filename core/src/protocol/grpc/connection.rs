@@ -181,6 +181,7 @@ impl GrpcConnection {
     ) -> Result<(), Http2Error> {
         // Every block is decoded, even that of a refused call, because it changes the table.
         let headers = HeaderList::decode(&mut self.hpack, block)?;
+        out.on_header_block(block);
         self.streams.on_headers(start, &headers, out)
     }
 

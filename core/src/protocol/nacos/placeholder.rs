@@ -7,6 +7,9 @@ use crate::model::names::RegisterId;
 
 use super::{Instance, repeated_register_id};
 
+/// The key that owns the placeholders. The admin token may not publish.
+pub const KEY: &str = "nacos-import";
+
 /// No host contains an `@`, so no instance has such an id.
 const PREFIX: &str = "nacos-placeholder@";
 

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Serialize, Serializer};
 
 use super::items;
+use super::network_list::NetworkList;
 use super::settings::RawSettings;
 
 /// The keys of `[access]`.
@@ -17,6 +18,8 @@ pub struct AccessConfig {
     /// Whether `open` was not set and is implied by a non-loopback `[session] listen`.
     #[serde(skip)]
     pub is_implied: bool,
+    /// The proxies that may name the address of their clients.
+    pub trusted_proxies: NetworkList,
 }
 
 /// A kind of listener that `[access] open` can name.
@@ -41,9 +44,17 @@ pub struct OpenPorts(Vec<Port>);
 impl AccessConfig {
     pub(super) fn read(settings: &mut RawSettings) -> Self {
         let must = "must be a list of \"bolt\", \"nacos\", \"http\", \"links\" and \"dns\", or an empty list";
+        let networks =
+            "must be a list of IP addresses and networks, such as [\"10.0.0.7\", \"10.1.0.0/24\"]";
         Self {
             open: settings.parsed_if_set("access", "open", must),
             is_implied: false,
+            trusted_proxies: settings.parsed(
+                "access",
+                "trusted_proxies",
+                NetworkList::default(),
+                networks,
+            ),
         }
     }
 

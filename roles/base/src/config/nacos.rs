@@ -3,13 +3,13 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use rollcall_core::gateway::probes::ProbeNetworks;
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::{ContextPath, Visibility};
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 use super::items;
 use super::listen::{Listen, ListenOrOff};
+use super::network_list::NetworkList;
 use super::settings::RawSettings;
 
 const YES_OR_NO: &str = "must be true or false";
@@ -41,25 +41,7 @@ pub struct NacosConfig {
     /// The clients whose requests are all logged.
     pub traced: TracedAddresses,
     /// The networks to which health probes are restricted.
-    pub probe_networks: ProbeNetworkList,
-}
-
-/// A list of networks.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ProbeNetworkList(pub ProbeNetworks);
-
-impl FromStr for ProbeNetworkList {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        ProbeNetworks::parse(items(text)).map(Self).ok_or(())
-    }
-}
-
-impl Serialize for ProbeNetworkList {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.texts())
-    }
+    pub probe_networks: NetworkList,
 }
 
 /// A list of IP addresses.
@@ -129,7 +111,7 @@ impl NacosConfig {
             probe_networks: settings.parsed(
                 "nacos",
                 "probe_networks",
-                ProbeNetworkList::default(),
+                NetworkList::default(),
                 "must be a list of networks, such as [\"10.0.0.0/8\"]",
             ),
         }

@@ -18,6 +18,7 @@ use rollcall_core::auth::{AccessKey, AccessKeys};
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::gateway::{Attempt, GuessTarget, Verdict};
 use rollcall_core::meta::MetaState;
+use rollcall_core::protocol::proxy;
 use rollcall_io::http::RequestHead;
 use rollcall_io::tls::PeerCertificate;
 
@@ -29,7 +30,7 @@ use crate::runtime::node_guard::NodeGuard;
 /// The certificate role that grants full admin access.
 const OPERATOR: &str = "operator";
 
-const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const FORWARDED_FOR: HeaderName = HeaderName::from_static(proxy::FORWARDED_FOR);
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
 /// The access policy of the admin server. The client ports apply parts of it.

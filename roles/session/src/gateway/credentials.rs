@@ -214,9 +214,13 @@ impl Gateway {
             }
         }
         let principal = identity.principal();
+        let is_trusted = || match connection.is_forwarded.get() {
+            true => self.access.is_open,
+            false => self.access.is_trusted(&hyper::HeaderMap::new(), peer),
+        };
         let is_operator = connection.has_operator_certificate.get()
             || guard.admin_role(principal) >= AdminRole::Operate
-            || guard.is_open() && self.access.is_trusted(&hyper::HeaderMap::new(), peer);
+            || guard.is_open() && is_trusted();
         Caller {
             is_operator,
             ..Caller::new(principal.cloned(), peer, Protocol::NacosGrpc)

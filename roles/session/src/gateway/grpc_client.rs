@@ -21,6 +21,8 @@ use super::{Gateway, Outlet};
 pub struct GrpcClient {
     pub(crate) id: ConnectId,
     pub(crate) peer: SocketAddr,
+    /// Whether a trusted proxy has named `peer`.
+    pub(crate) is_forwarded: Cell<bool>,
     pub(crate) outbox: Rc<GrpcSendQueue>,
     /// The keys and the certificate that it has authenticated with.
     pub(super) identity: RefCell<ConnectionIdentity>,
@@ -115,6 +117,7 @@ impl Gateway {
             let client = Rc::new(GrpcClient {
                 id: table.open_grpc(peer, local),
                 peer,
+                is_forwarded: Cell::default(),
                 outbox,
                 identity: RefCell::default(),
                 has_operator_certificate: Cell::default(),

@@ -11,8 +11,8 @@ use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::protocol::nacos::{response, service_info};
 use rollcall_core::support::tables::{Seed, SeededMap};
 use rollcall_io::datagrams::ConnectedUdpSocket;
-use rollcall_io::http::HttpRequest;
-use rollcall_io::net::{Admission, AppPermit, ConnectionPermit};
+use rollcall_io::http::{HttpRequest, ViaProxy};
+use rollcall_io::net::{Admission, ConnectionlessPermit};
 
 use super::calls::Call;
 use super::{Gateway, GrpcClient};
@@ -24,14 +24,25 @@ pub(crate) struct Endpoints {
     pub(crate) peer: SocketAddr,
     /// The address of this node that the client connected to.
     pub(crate) local: SocketAddr,
+    /// Whether a trusted proxy has named `peer`.
+    pub(crate) is_forwarded: bool,
 }
 
 impl Endpoints {
+    /// Whether this node may and can send datagrams to the client. A forwarded address must not
+    /// direct them at this host.
+    pub(crate) fn takes_datagrams(self) -> bool {
+        let (peer, local) = (self.peer.ip(), self.local.ip());
+        let is_remote = !peer.is_loopback() && peer != local;
+        !self.is_forwarded || is_remote && !local.is_loopback() && peer.is_ipv4() == local.is_ipv4()
+    }
+
     /// The endpoints of the connection that carried an HTTP request.
     pub(crate) fn of(request: &HttpRequest) -> Self {
         Self {
             peer: request.peer,
             local: request.local,
+            is_forwarded: request.head.extensions.get::<ViaProxy>().is_some(),
         }
     }
 }
@@ -88,13 +99,10 @@ impl Outlets {
 
 impl GatewayHost for Outlets {
     type Call = Call;
-    type Permit = (ConnectionPermit, AppPermit);
+    type Permit = ConnectionlessPermit;
 
-    fn admit(&self, peer: IpAddr) -> Result<Self::Permit, String> {
-        let permit =
-            ConnectionPermit::acquire(&self.admission, peer).map_err(|it| it.to_string())?;
-        let of_address = self.admission.acquire_connectionless(peer);
-        Ok((permit, of_address.map_err(|it| it.to_string())?))
+    fn admit(&self, address: Option<IpAddr>) -> Result<Self::Permit, String> {
+        ConnectionlessPermit::acquire(&self.admission, address).map_err(|it| it.to_string())
     }
 
     fn has_room_for_response(&self, id: ConnectId) -> bool {

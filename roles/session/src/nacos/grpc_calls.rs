@@ -139,7 +139,9 @@ impl Nacos {
                 is_removal,
                 operation,
             } => {
-                let stored = self.persist(&caller, persistent, is_removal).await;
+                let stored = self
+                    .persist(&stream.client, &caller, persistent, is_removal)
+                    .await;
                 stored.map(|()| NacosResponse::Published {
                     operation,
                     is_batch: false,
@@ -190,6 +192,7 @@ impl Nacos {
 
     async fn persist(
         &self,
+        connection: &GrpcClient,
         caller: &Caller,
         persistent: PersistentInstance,
         is_removal: bool,
@@ -202,7 +205,8 @@ impl Nacos {
             true => StoredChange::Deregister(persistent),
             false => StoredChange::Register(persistent),
         };
-        let is_local = self.gateway.is_local(&HeaderMap::new(), caller.peer);
+        let is_local =
+            !connection.is_forwarded.get() && self.gateway.is_local(&HeaderMap::new(), caller.peer);
         self.gateway.store(caller, is_local, change).await
     }
 

@@ -62,6 +62,11 @@ impl Nacos {
         udp_port: u16,
         filter: InstanceFilter,
     ) -> Result<Bytes, Refusal> {
+        let udp_port = if endpoints.takes_datagrams() {
+            udp_port
+        } else {
+            0
+        };
         let poll = NacosPoll {
             grant: grant.clone(),
             // Datagrams go only to the requester's IP address, so a client cannot direct them at
@@ -150,9 +155,10 @@ impl Nacos {
             return Ok(id);
         }
         let socket = (peer.port() != 0).then(|| ConnectedUdpSocket::connect(local.ip(), peer));
-        let socket = socket
-            .transpose()
-            .map_err(|error| Refusal::new(RefusalKind::Busy, error.to_string()))?;
+        let Ok(socket) = socket.transpose() else {
+            // There may be no route to a client behind a proxy. It still gets lists by polling.
+            return self.poller(SocketAddr::new(peer.ip(), 0), local);
+        };
         let id = gateway.update(|table| table.open(ClientKind::Poller, peer, local))?;
         if let Some(socket) = socket.map(Rc::new) {
             let (running, ended) = oneshot::channel();

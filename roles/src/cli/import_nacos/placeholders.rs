@@ -8,6 +8,7 @@ use rollcall_core::limits;
 use rollcall_core::migration::mirror::{ListedInstance, Mirror, PlaceholderLease};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::Instance;
+use rollcall_core::protocol::nacos::placeholder::KEY;
 use rollcall_io::clock::Clock;
 use serde_json::Value;
 
@@ -18,9 +19,6 @@ use super::tally::ItemKind;
 use super::target::{id_in, query, service_query};
 use crate::cli::admin_commands::escaped;
 use crate::cli::output::{report, warn};
-
-/// The key that owns the placeholders. The admin token may not publish.
-const KEY: &str = "nacos-import";
 
 pub(super) struct PlaceholderKeeper {
     mirror: Mirror,
