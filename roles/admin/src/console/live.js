@@ -37,16 +37,12 @@ function showConnected(text) {
   state.className = text;
 }
 
-function isEdited(field) {
-  const initial = field.options ? field.querySelector('[selected]')?.value ?? '' : field.defaultValue;
-  return field.value !== initial;
-}
-
 // Whether a refresh would destroy the text selection, the keyboard focus or a filter that is not yet sent.
 function isBusy() {
   const selection = document.getSelection();
   const selects = selection && !selection.isCollapsed && live.contains(selection.anchorNode);
-  return selects || live.contains(document.activeElement) || [...live.querySelectorAll('input, select')].some(isEdited);
+  const isEdited = [...live.querySelectorAll('input')].some(field => field.value !== field.defaultValue);
+  return selects || isEdited || live.contains(document.activeElement);
 }
 
 function request(url, timeoutMs) {
