@@ -20,6 +20,8 @@ mod instance;
 pub mod journal;
 mod no_match;
 pub mod output;
+mod output_file;
+mod service_unit;
 pub mod shell;
 pub mod sofaregistry;
 pub mod status;

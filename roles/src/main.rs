@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use rollcall::cli::args::{
-    AccessCommand, AdminArgs, CenterCommand, ClientCommand, Command, CommandLine, Flags,
-    MetaSubcommand, MovesAction, SessionArgs, TlsCommand, manual,
+    AccessCommand, AdminArgs, BackupArgs, CenterCommand, ClientCommand, Command, CommandLine,
+    Flags, MetaSubcommand, MovesAction, SessionArgs, TlsCommand, manual,
 };
 use rollcall::cli::certificates::{CertificateFolder, CertificateKind};
 use rollcall::cli::client::CommandClient;
@@ -74,9 +74,7 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
     let flags = args.flags;
     match args.command.unwrap_or_default() {
         Command::Serve => serve(flags),
-        Command::CheckConfig { json, strict } => {
-            print(check_config::run(&load(flags)?, json, strict)?)
-        }
+        Command::CheckConfig { json, strict } => print(check_config::run(flags, json, strict)?),
         Command::Journal {
             directory,
             verify,
@@ -109,12 +107,7 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
         Command::LastRefTime { scale, json, admin } => {
             print(open(flags, admin)?.last_ref_time(scale, json)?)
         }
-        Command::Backup {
-            allow_stale,
-            without_configs,
-            admin,
-            ..
-        } => back_up(&open(flags, admin)?, !without_configs, allow_stale),
+        Command::Backup(args) => back_up(flags, args),
         Command::Restore {
             file,
             without_configs,
@@ -123,14 +116,18 @@ fn run_command(args: CommandLine) -> Result<(), Error> {
             let client = open(flags, admin)?;
             print(backup::restore(&client, &file, !without_configs)?)
         }
-        Command::ExportSofaregistry { servers, ids, .. } => {
-            print(sofaregistry::export(&servers, &ids)?)
-        }
+        Command::ExportSofaregistry {
+            servers,
+            ids,
+            output,
+            ..
+        } => export_sofaregistry(&servers, &ids, output.as_deref()),
         Command::ImportNacos(args) => import_nacos::run(flags, &args),
         Command::Tls { subcommand } => print(run_tls_command(subcommand)?),
         Command::Access { subcommand } => print(change_access(flags, subcommand)?),
         Command::Client(subcommand) => run_client_command(flags, subcommand),
-        Command::Demo { nodes } => demo::run(load(flags)?.node.bind, nodes),
+        Command::Demo { nodes } => demo::run(demo::requested_address(flags)?, nodes),
+        Command::Version => print(Output::line(format!("rollcall {}", rollcall::version()))),
         Command::Completions { shell } => print(Output::local_text(
             &completion::script(shell).map_err(Error::Output)?,
         )),
@@ -299,11 +296,24 @@ fn open_all(flags: Flags, node: SessionArgs) -> Result<Nodes, Error> {
     connect::open_all(flags, &node.http, Listener::Session).map(Nodes::new)
 }
 
-fn back_up(client: &CommandClient, with_configs: bool, allow_stale: bool) -> Result<(), Error> {
-    print(match allow_stale {
-        true => backup::back_up_stale(client, with_configs)?,
-        false => backup::back_up(client, with_configs)?,
-    })
+fn back_up(flags: Flags, args: BackupArgs) -> Result<(), Error> {
+    let client = open(flags, args.admin)?;
+    let take = || {
+        Ok(match args.allow_stale {
+            true => backup::back_up_stale(&client, !args.without_configs)?,
+            false => backup::back_up(&client, !args.without_configs)?,
+        })
+    };
+    print(backup::save(args.file.or(args.output).as_deref(), take)?)
+}
+
+fn export_sofaregistry(
+    servers: &[String],
+    ids: &[String],
+    file: Option<&Path>,
+) -> Result<(), Error> {
+    let take = || Ok(sofaregistry::export(servers, ids)?);
+    print(backup::save(file, take)?)
 }
 
 fn run_tls_command(subcommand: TlsCommand) -> Result<Output, Error> {

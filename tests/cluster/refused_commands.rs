@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::unix::fs::MetadataExt;
 use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -77,7 +78,8 @@ const INSTANCE_COMMANDS: [&str; 7] = [
     "instance lift shop 127.0.0.1:80",
 ];
 /// The commands that send no request to a Rollcall node.
-const LOCAL_COMMANDS: [&str; 9] = [
+const LOCAL_COMMANDS: [&str; 10] = [
+    "version",
     "export-sofaregistry",
     "serve",
     "check-config",
@@ -220,7 +222,8 @@ fn assert_all_refused(cases: Vec<(Vec<u8>, &str)>) {
 fn the_tables_name_every_command() {
     let subcommands = |words: &[&str]| -> Vec<String> {
         let help = Cli::new(words).arg("--help").ok();
-        let rows = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+        let rows = help.split("ommands:\n").skip(1);
+        let rows = rows.flat_map(|group| group.lines().take_while(|row| !row.is_empty()));
         let names = rows.map_while(|row| row.split_whitespace().next());
         let names = names.filter(|name| !LOCAL_COMMANDS.contains(name));
         names.map(str::to_owned).collect()
@@ -437,6 +440,27 @@ fn publish_succeeds_if_its_provider_is_already_gone() {
     let output = run("publish shop 127.0.0.1:80 --while true", mock.address, None);
 
     assert_eq!(output.status.code(), Some(0), "{output:?}");
+}
+
+#[test]
+fn a_backup_replaces_its_file_with_a_private_one_unless_it_fails() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let file = folder.path().join("backup.json");
+    std::fs::write(&file, "previous").expect("a writable file");
+    let mock = Mock::start(vec![response(503, FAILURE), ok(r#"{"values":[]}"#)]);
+    let back_up = |line| {
+        let output = Cli::line(line).arg(&file).at(mock.address).output();
+        (
+            output.status.code(),
+            std::fs::read_to_string(&file).expect("it exists"),
+        )
+    };
+
+    assert_eq!(back_up("backup --output"), (Some(1), "previous".into()));
+    assert_eq!(back_up("backup"), (Some(0), "{\"values\":[]}\n".into()));
+
+    assert_eq!(file.metadata().expect("it exists").mode() & 0o777, 0o600);
+    assert_eq!(folder.path().read_dir().expect("it exists").count(), 1);
 }
 
 #[test]

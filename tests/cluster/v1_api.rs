@@ -1,7 +1,7 @@
 //! The `/v1` HTTP API and the shell commands that use it.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Stdio};
 
 use rollcall_tests::addresses::own_ip;
@@ -135,6 +135,17 @@ fn the_demo_prints_new_providers_and_exits_on_sigint() {
     // The demo uses the default ports.
     let at = own_ip(1).to_string();
     let mut demo = Cli::line("demo --nodes 3 --bind").arg(&at).command();
+    demo.env("ROLLCALL__SESSION__HTTP", "127.0.0.1:0");
+    demo.env("ROLLCALL_CONFIG", "missing.toml");
+    for port in [9603, 8848, 9848, 9614] {
+        let other = TcpListener::bind((own_ip(2), port)).expect("a free port");
+        other.set_nonblocking(true).expect("a socket of ours");
+        let refused = demo.output().expect("it runs");
+        let error = String::from_utf8_lossy(&refused.stderr);
+        assert!(error.contains(&format!(":{port} is in use")), "{error}");
+        assert_eq!(refused.status.code(), Some(1));
+        assert!(other.accept().is_err(), "the demo connected to {port}");
+    }
     let mut demo = demo.stdout(Stdio::piped()).spawn().expect("it runs");
     let said = BufReader::new(demo.stdout.take().expect("piped"));
     let mut said = said.lines().map(|line| line.expect("text"));
@@ -150,6 +161,12 @@ fn the_demo_prints_new_providers_and_exits_on_sigint() {
     assert!(signed_in.header("set-cookie").is_some(), "{signed_in:?}");
     let seen = said.find(|line| line.contains("subscribers receive"));
     assert!(seen.is_some_and(|line| line.contains("+ 127.0.0.1:")));
+    let entry = Cli::line("config get orders.yaml").at(console).ok();
+    assert!(entry.starts_with("timeout-ms: "), "{entry}");
+    let instances = Cli::line("instance list com.example.Orders --json")
+        .at(console)
+        .ok();
+    assert!(instances.contains(r#""track":"stable""#), "{instances}");
 
     signal(demo.id(), "INT");
     assert_eq!(demo.wait().expect("it exits").code(), Some(0));

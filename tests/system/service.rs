@@ -102,3 +102,47 @@ fn the_cluster_secret_reaches_the_unit_as_documented() {
     );
     assert_eq!(http::get(META, "/api/cluster").json()["cluster"], "prod");
 }
+
+/// A cluster of one whose token, secret and key are outside its configuration file.
+const SECURED_NODE: &str = r#"
+umask 022
+/opt/rollcall tls init --name prod --hosts 127.0.0.2 --folder /etc/rollcall
+cd /etc/rollcall
+chmod 644 /etc/systemd/system/rollcall.service
+printf '%s\n' '[node]' 'bind = "127.0.0.2"' 'cores = 1' '[cluster]' 'name = "prod"' 'meta = ["127.0.0.2"]' \
+    'copies = 1' '[access]' 'open = []' '[tls]' 'http = "require"' 'certificate = "node.pem"' \
+    'authority = "nodes-ca.pem"' 'client_authority = "clients-ca.pem"' > rollcall.toml
+printf '%s\n' '[Service]' LoadCredential={secret:$PWD/secret,key:$PWD/node.key} \
+    Environment=ROLLCALL__{CLUSTER__SECRET_FILE=%d/secret,TLS__KEY=%d/key} \
+    > /etc/systemd/system/rollcall.service.d/secrets.conf
+umask 077
+echo correct-horse-battery-staple > secret
+printf '%s\n' ROLLCALL_CONFIG=$PWD/rollcall.toml ROLLCALL__ADMIN__TOKEN=a-token-nobody-guesses > environment
+systemctl daemon-reload
+systemctl start rollcall
+"#;
+
+#[test]
+fn commands_accept_the_file_of_a_secured_unit() {
+    let host = SystemdHost::boot();
+    host.shell(SECURED_NODE).expect("the node starts");
+    let run = |user: u32, line: &str| {
+        host.shell(&format!(
+            "setpriv --reuid {user} /opt/rollcall {line} --config /etc/rollcall/rollcall.toml"
+        ))
+    };
+
+    let settings = run(0, "check-config").expect("valid settings");
+
+    for line in [
+        r#"secret_file = "/etc/rollcall/secret""#,
+        r#"data_dir = "/var/lib/rollcall""#,
+        r#"token = "***""#,
+    ] {
+        assert!(settings.contains(line), "{line}: {settings}");
+    }
+    run(0, "status --wait 20").expect("root has the credentials");
+    run(1000, "check-config").expect("any user can check the file");
+    let refused = run(1000, "status").expect_err("another user has no credentials");
+    assert!(refused.contains("Permission denied"), "{refused}");
+}

@@ -2,8 +2,11 @@
 //!
 //! The doc comments of commands and arguments are their help texts; [`help`] adds details and examples.
 
+mod backup;
 mod configs;
 mod flags;
+mod groups;
+mod guesses;
 pub mod help;
 mod history;
 mod import_nacos;
@@ -27,6 +30,7 @@ use serde::Deserialize;
 use crate::cli::certificates::CertificateKind;
 use crate::cli::error::Error;
 
+pub use backup::BackupArgs;
 pub use configs::{
     ConfigExportArgs, ConfigsCommand, DiffArgs, EntryArgs, ImportArgs, ListArgs, OnConflict,
     RollbackArgs, SetArgs, VersionsArgs,
@@ -43,7 +47,7 @@ pub use services::{ScopeArgs, ServiceListArgs, ServiceName};
 #[command(
     name = "rollcall",
     version = crate::version(),
-    about = "A service registry for SOFARegistry, Nacos, DNS and HTTP clients"
+    about = "A service registry and configuration store for SOFARegistry, Nacos, DNS and HTTP clients"
 )]
 pub struct CommandLine {
     /// The command; `serve` by default.
@@ -57,9 +61,13 @@ pub struct CommandLine {
 impl CommandLine {
     /// Parses a command line, starting with the program name. A request for help or the version is an [`Error::Usage`] too.
     pub fn from_words(words: impl IntoIterator<Item = OsString>) -> Result<Self, Error> {
-        match help::command().try_get_matches_from(words) {
+        let words = Vec::from_iter(words);
+        match help::command().try_get_matches_from(&words) {
             Ok(matches) => Ok(Self::from_arg_matches(&matches)?),
-            Err(error) => Err(group_help(&error).map_or(Error::Usage(error), Error::NoSubcommand)),
+            Err(error) => Err(match group_help(&error) {
+                Some(help) => Error::NoSubcommand(help),
+                None => Error::Usage(guesses::with_tip(error, &words)),
+            }),
         }
     }
 }
@@ -211,21 +219,8 @@ pub enum Command {
         #[command(subcommand)]
         subcommand: CenterCommand,
     },
-    /// Print the operator settings and the configuration entries as JSON
-    Backup {
-        /// Omit the configuration entries
-        #[arg(long)]
-        without_configs: bool,
-        /// Succeed even if the node has no Raft leader and may lack recent changes
-        #[arg(long)]
-        allow_stale: bool,
-        /// Accepted for consistency; the output is always JSON
-        #[arg(long)]
-        json: bool,
-        /// The node to contact
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
+    /// Save the operator settings and the configuration entries as JSON
+    Backup(BackupArgs),
     /// Restore operator settings and configuration entries from a backup
     Restore {
         /// File written by `rollcall backup`, or saved from SOFARegistry's /persistentData/query
@@ -246,6 +241,9 @@ pub enum Command {
         /// Also export this value: a data id, or DATA_ID#@#INSTANCE_ID#@#GROUP; repeatable
         #[arg(long = "id", value_name = "ID")]
         ids: Vec<String>,
+        /// File to create or replace, readable only by its owner [default: standard output]
+        #[arg(short, long, value_name = "FILE")]
+        output: Option<PathBuf>,
         /// Accepted for consistency; the output is always JSON
         #[arg(long)]
         json: bool,
@@ -267,12 +265,14 @@ pub enum Command {
     /// The client commands
     #[command(flatten)]
     Client(ClientCommand),
-    /// Run a local demo with nodes, publishers and subscribers
+    /// Run a local demo with nodes, providers, subscribers and configuration entries
     Demo {
         /// Number of nodes, 1 to 9
         #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
         nodes: u8,
     },
+    /// Print the version of this program
+    Version,
     /// Print a shell completion script
     Completions {
         /// Shell to generate the script for

@@ -18,7 +18,9 @@ use serde_json::{Value, json};
 use crate::cli::args::OnConflict;
 use crate::cli::client::CommandClient;
 use crate::cli::configs::upload;
+use crate::cli::error::Error;
 use crate::cli::output::{Output, warn};
+use crate::cli::output_file::{self, Readers};
 use crate::cli::status::StatusError;
 use file::{BackupFile, OMITTED, VALUES};
 
@@ -41,6 +43,21 @@ pub fn back_up(client: &CommandClient, with_configs: bool) -> Result<Output, Sta
 pub fn back_up_stale(client: &CommandClient, with_configs: bool) -> Result<Output, StatusError> {
     let configs = if with_configs { "" } else { "&configs=false" };
     fetch(client, &format!("?stale=true{configs}"))
+}
+
+/// Writes the result of `take` to `file`, and returns the confirmation. Without a file, or with `-`,
+/// it returns the result itself.
+pub fn save(
+    file: Option<&Path>,
+    take: impl FnOnce() -> Result<Output, Error>,
+) -> Result<Output, Error> {
+    let Some(file) = file.filter(|it| *it != Path::new("-")) else {
+        return take();
+    };
+    let unwritable = |error| Error::File(file.to_owned(), error);
+    output_file::check(file).map_err(unwritable)?;
+    output_file::replace(file, Readers::Owner, take()?.as_str()).map_err(unwritable)?;
+    Ok(Output::line(format!("Wrote {}", file.display())))
 }
 
 fn fetch(client: &CommandClient, query: &str) -> Result<Output, StatusError> {

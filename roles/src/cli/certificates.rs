@@ -5,11 +5,9 @@
 
 mod ledger;
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::ValueEnum;
 use rcgen::{
@@ -25,6 +23,7 @@ use rollcall_io::tls::{IssuedCertificate, organization};
 use time::{Duration, OffsetDateTime};
 
 use crate::cli::output::{Output, warn};
+use crate::cli::output_file::{Readers, replace};
 use ledger::Ledger;
 
 /// The validity of an authority.
@@ -132,12 +131,14 @@ impl CertificateFolder {
             path(NODES, "pem"),
         );
         let file = self.file("operator", "toml");
-        fs::write(&file, settings).map_err(|error| CertificateError::File(file, error))?;
+        replace(&file, Readers::All, &settings)
+            .map_err(|error| CertificateError::File(file, error))?;
         Ok(Output::local_text(&format!(
             "Copy these files to every node, and add this to its configuration:\n\n\
              [tls]\ncertificate = {:?}\nkey = {:?}\nauthority = {:?}\nclient_authority = {:?}\n\n\
              Operators: pass --config {} to rollcall commands.\n\
              Clients: use the certificate {} with the key {}, and trust {}.\n\
+             Browsers: trust the same file, and import the result of `openssl pkcs12 -export -in {} -inkey {} -out client.p12`.\n\
              Keep {} and {} secret and off the nodes: they can sign any certificate.\n",
             path("node", "pem"),
             path("node", "key"),
@@ -147,6 +148,8 @@ impl CertificateFolder {
             path("client", "pem"),
             path("client", "key"),
             path(NODES, "pem"),
+            path("client", "pem"),
+            path("client", "key"),
             path(NODES, "key"),
             path(CLIENTS, "key"),
         )))
@@ -301,7 +304,7 @@ impl CertificateFolder {
         const END: &str = "-----END CERTIFICATE-----\n";
         let authority = authority.split_inclusive(END).next().unwrap_or_default();
         let text = format!("{authority}{}", params.signed_by(&issuer)?.pem()?);
-        replace(&file, 0o644, &text)
+        replace(&file, Readers::All, &text)
             .map_err(|error| CertificateError::File(file.clone(), error))?;
         Ok(file.display().to_string())
     }
@@ -349,12 +352,12 @@ impl CertificateFolder {
 
     /// Writes the key first, so that a reader of the new certificate finds the matching key.
     fn write(&self, name: &str, certificate: &str, key: &KeyPair) -> Result<(), CertificateError> {
-        for (extension, mode, text) in [
-            ("key", 0o600, &*key.serialize_pem()),
-            ("pem", 0o644, certificate),
+        for (extension, readers, text) in [
+            ("key", Readers::Owner, &*key.serialize_pem()),
+            ("pem", Readers::All, certificate),
         ] {
             let file = self.file(name, extension);
-            replace(&file, mode, text).map_err(|error| CertificateError::File(file, error))?;
+            replace(&file, readers, text).map_err(|error| CertificateError::File(file, error))?;
         }
         Ok(())
     }
@@ -372,16 +375,6 @@ fn check_name(name: &str) -> Result<(), CertificateError> {
         return Ok(());
     };
     Err(CertificateError::Invalid(why))
-}
-
-/// Replaces a file atomically, because a node may be reading it.
-fn replace(file: &Path, mode: u32, text: &str) -> io::Result<()> {
-    let fresh = file.with_extension("new");
-    let _ = fs::remove_file(&fresh);
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true).mode(mode);
-    options.open(&fresh)?.write_all(text.as_bytes())?;
-    fs::rename(fresh, file)
 }
 
 fn params(cluster: &str, part: &str, name: &str, days: i64) -> CertificateParams {

@@ -16,9 +16,8 @@ use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::ignored_flags;
 use crate::cli::output::{report, warn};
+use crate::cli::service_unit::{INSTALLED_FILE, ServiceUnit};
 
-/// The configuration file of the package and the systemd unit.
-const INSTALLED_FILE: &str = "/etc/rollcall/rollcall.toml";
 /// The port of a host that is given without one. The session HTTP port serves every command.
 const DEFAULT_PORT: u16 = 9603;
 /// How long a starting node waits for the host names that its configuration depends on.
@@ -63,7 +62,43 @@ pub fn load_for_command(flags: Flags) -> Result<Config, ConfigErrors> {
     Config::load_for_command(file.as_deref(), environment(), flags.values())
 }
 
-fn environment() -> impl Iterator<Item = (String, String)> {
+/// Like [`load_for_command`], with the settings of the systemd unit that reads the same file. They
+/// include the token, so they apply only if `http` names no host outside that node's configuration.
+fn load_with_unit(flags: Flags, http: &[String]) -> Result<Config, ConfigErrors> {
+    let file = flags.config.as_deref();
+    if let Some(unit) = file.and_then(ServiceUnit::of) {
+        // A mistake in the unit must not keep commands from a node that still runs.
+        match Config::load_for_command(
+            file,
+            unit.environment(environment()),
+            flags.clone().values(),
+        ) {
+            Ok(config) if addresses(http).all(|it| is_configured_host(&it, &config)) => {
+                return Ok(config);
+            }
+            Ok(_) => {}
+            Err(_) => warn(&format!(
+                "ignoring the settings of {}; see `rollcall check-config`",
+                unit.name
+            )),
+        }
+    }
+    load_for_command(flags)
+}
+
+fn is_configured_host(address: &str, config: &Config) -> bool {
+    fn host(address: &str) -> Option<&str> {
+        Some(address.trim_start_matches(HTTPS).rsplit_once(':')?.0)
+    }
+    let own = [Listener::Meta, Listener::Session].map(|it| configured_address(config, it));
+    config
+        .cluster
+        .listed()
+        .chain(own)
+        .any(|it| host(&it) == host(address))
+}
+
+pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().map(|(name, value)| {
         (
             name.to_string_lossy().into(),
@@ -90,7 +125,7 @@ pub fn open_all(
     http: &[String],
     listener: Listener,
 ) -> Result<Vec<CommandClient>, Error> {
-    let config = load_for_command(flags.clone())?;
+    let config = load_with_unit(flags.clone(), http)?;
     config.input_warnings.iter().for_each(|it| warn(it));
     ignored_flags::check_remote(&flags, &locating_flags(http, &config, listener));
     let nodes = clients(http, &config, listener);
@@ -112,7 +147,7 @@ fn installed_node(
     }
     flags.config = Some(INSTALLED_FILE.into());
     let warn_all = |errors: ConfigErrors| errors.0.iter().for_each(|it| warn(&it.to_string()));
-    let config = load_for_command(flags).map_err(warn_all).ok()?;
+    let config = load_with_unit(flags, &[]).map_err(warn_all).ok()?;
     let address = configured_address(&config, listener);
     (address != default.address).then(|| {
         report(&format!(
@@ -235,6 +270,18 @@ mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn the_token_of_a_unit_goes_only_to_its_cluster() {
+        let meta = (
+            "ROLLCALL__CLUSTER__META".to_owned(),
+            "127.0.0.1,127.0.0.2".to_owned(),
+        );
+        let config = Config::load_for_command(None, [meta], []).expect("valid values");
+
+        assert!(is_configured_host("https://127.0.0.2:9615", &config));
+        assert!(!is_configured_host("127.0.0.20:9615", &config));
     }
 
     #[test]

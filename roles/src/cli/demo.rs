@@ -1,27 +1,30 @@
-//! `rollcall demo`: runs local nodes, and providers that start, stop and crash.
+//! `rollcall demo`: runs local nodes with configuration entries, and providers that start, stop and crash.
 //!
-//! Each is a child process of this program with an ordinary command line, so everything in the demo
-//! can be repeated by hand.
+//! The demo contacts only the session HTTP port of a node that it started. A node does not run
+//! without that port, so no other registry can receive the invented data.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{BufRead, BufReader, Write};
+mod addresses;
+mod processes;
+
+use std::fmt::Display;
+use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rollcall_io::host::random_bytes;
+use rollcall_base::config::Config;
 use rollcall_io::signal;
-use rustix::process::{Pid, Signal, kill_process};
-use tempfile::TempDir;
 
+use crate::cli::admin_commands::escaped;
+use crate::cli::args::Flags;
 use crate::cli::client::CommandClient;
+use crate::cli::connect;
 use crate::cli::error::Error;
 use crate::cli::output::Output;
 use crate::cli::status::StatusError;
+use processes::{DemoNodes, Process, rollcall};
 
 const SERVICES: [&str; 3] = [
     "com.example.Orders",
@@ -29,7 +32,14 @@ const SERVICES: [&str; 3] = [
     "com.example.Search",
 ];
 const PROVIDERS: usize = 9;
-const SECRET_FILE: &str = "secret";
+/// The configuration entries, each with its content up to a number that changes.
+const ENTRIES: [(&str, &str); 2] = [
+    ("orders.yaml", "timeout-ms: "),
+    ("payments.properties", "batch.size="),
+];
+/// The number of steps between two changes of an entry.
+const STEPS_PER_ENTRY: usize = 5;
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval at which a provider starts, stops or crashes.
 const STEP: Duration = Duration::from_secs(2);
 /// How long the nodes may take to become ready.
@@ -43,134 +53,66 @@ enum DemoEvent {
     Stop,
 }
 
-/// A child process that is terminated when dropped.
-struct Process(Child);
-
-impl Process {
-    fn start(words: &[&str], configure: impl Fn(&mut Command)) -> Result<Self, StatusError> {
-        let program = std::env::current_exe().map_err(failed)?;
-        let mut command = Command::new(program);
-        command.args(words).stdin(Stdio::null());
-        // These settings are meant for another registry.
-        for name in [
-            "CONFIG",
-            "HTTP",
-            "_ADMIN__TOKEN",
-            "_ADMIN__TOKEN_FILE",
-            "_CLUSTER__SECRET",
-        ] {
-            command.env_remove(format!("ROLLCALL_{name}"));
-        }
-        configure(&mut command);
-        command.spawn().map(Self).map_err(failed)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
-        let _ = self.0.wait();
-    }
-}
-
-/// The demo's processes. The nodes are dropped after the clients, so that providers can deregister.
+/// The running demo. The subscribers are dropped before the nodes.
 struct Demo {
-    /// The running providers, by number.
-    providers: [Option<Process>; PROVIDERS],
+    /// Which providers renew their leases.
+    is_running: [bool; PROVIDERS],
     consumers: Vec<Process>,
-    _nodes: Vec<Process>,
-    /// The address of the client HTTP API.
-    http: String,
-    _folder: TempDir,
+    nodes: DemoNodes,
+    /// The client of the first node.
+    client: CommandClient,
+}
+
+/// The address that `--bind` asks for, or else a loopback address from the other settings. Those
+/// may describe another registry, so they need not be valid.
+pub fn requested_address(flags: Flags) -> Result<Option<IpAddr>, Error> {
+    let by_flag = Config::load_for_command(None, [], flags.clone().values())?
+        .node
+        .bind;
+    let configured = connect::load_for_command(flags)
+        .ok()
+        .and_then(|it| it.node.bind);
+    Ok(by_flag.or(configured.filter(IpAddr::is_loopback)))
 }
 
 /// Runs the demo until a stop signal. The nodes use the default ports on consecutive addresses,
-/// starting at `bind` or loopback.
+/// starting at `bind` or at a free loopback address.
 pub fn run(bind: Option<IpAddr>, nodes: u8) -> Result<(), Error> {
-    let first = match bind {
-        Some(IpAddr::V4(first)) => first,
-        _ => Ipv4Addr::LOCALHOST,
-    };
     let (sender, events) = mpsc::sync_channel(SERVICES.len());
     let by_signal = sender.clone();
     signal::on_stop(move || drop(by_signal.send(DemoEvent::Stop))).map_err(failed)?;
-    let addresses = consecutive(first, nodes.max(1)).ok_or_else(|| {
-        StatusError::Refused(format!(
-            "--bind {first} leaves no room for {nodes} consecutive addresses; use a lower one"
-        ))
-    })?;
+    let addresses = addresses::choose(bind, nodes.max(1)).map_err(failed)?;
     Output::line(format!("Starting {} …", count(addresses.len(), "node"))).print()?;
-    let token = random_secret();
-    let mut demo = Demo::start(&addresses, &token)?;
+    let mut demo = Demo {
+        is_running: [false; PROVIDERS],
+        consumers: Vec::new(),
+        nodes: DemoNodes::start(&addresses).map_err(failed)?,
+        client: CommandClient::anonymous(format!("{}:9603", addresses[0]), None),
+    };
+    let until = Instant::now() + START_TIMEOUT;
+    while !demo.nodes.have_started() || demo.client.request("GET", "/readyz", "").is_err() {
+        if events.recv_timeout(POLL_INTERVAL).is_ok() {
+            return Ok(());
+        }
+        demo.nodes.check_running(addresses.len()).map_err(failed)?;
+        if Instant::now() > until {
+            return Err(failed("the nodes did not become ready in time").into());
+        }
+    }
     demo.consume(&sender)?;
-    Output::local_text(&instructions(&addresses, &token)).print()?;
+    let entries = (0..ENTRIES.len()).map(|change| outcome(demo.set_entry(change)));
+    let text = Output::local_text(&instructions(&addresses, &demo.nodes.token));
+    entries.fold(text, Output::then).print()?;
     demo.play(&events)
 }
 
-/// `count` addresses starting at `first`, or `None` if they would overflow.
-fn consecutive(first: Ipv4Addr, count: u8) -> Option<Vec<Ipv4Addr>> {
-    let address = |more| u32::from(first).checked_add(more).map(Ipv4Addr::from);
-    (0..u32::from(count)).map(address).collect()
-}
-
-fn random_secret() -> String {
-    let bytes = random_bytes::<16>();
-    bytes.map(|byte| format!("{byte:02x}")).concat()
-}
-
-/// Writes the cluster secret. Without one, a cluster has no access keys, and no node accepts the
-/// sign-in of another.
-fn write_secret(folder: &Path) -> std::io::Result<()> {
-    let mut options = OpenOptions::new();
-    let options = options.write(true).create_new(true).mode(0o600);
-    let mut file = options.open(folder.join(SECRET_FILE))?;
-    file.write_all(random_secret().as_bytes())
-}
-
 impl Demo {
-    fn start(addresses: &[Ipv4Addr], token: &str) -> Result<Self, StatusError> {
-        let folder = tempfile::tempdir().map_err(failed)?;
-        write_secret(folder.path()).map_err(failed)?;
-        let list = addresses.iter().map(Ipv4Addr::to_string);
-        let list = list.collect::<Vec<_>>().join(",");
-        let start = |address: &Ipv4Addr| node(*address, &list, folder.path(), token);
-        let mut nodes: Vec<_> = addresses.iter().map(start).collect::<Result<_, _>>()?;
-        let until = Instant::now() + START_TIMEOUT;
-        for (address, node) in addresses.iter().zip(&mut nodes) {
-            let client = CommandClient::anonymous(format!("{address}:9615"), None);
-            while client.request("GET", "/readyz", "").is_err() {
-                let has_ended = node.0.try_wait().map_err(failed)?.is_some();
-                if has_ended || Instant::now() > until {
-                    let log = fs::read_to_string(log_of(*address, folder.path()));
-                    let last = log.unwrap_or_default();
-                    let last = last
-                        .lines()
-                        .last()
-                        .unwrap_or("it did not become ready in time");
-                    return Err(StatusError::Refused(format!(
-                        "the demo node at {address} failed to start: {last}"
-                    )));
-                }
-                thread::sleep(Duration::from_millis(50));
-            }
-        }
-        Ok(Self {
-            providers: [const { None }; PROVIDERS],
-            consumers: Vec::new(),
-            _nodes: nodes,
-            http: format!("{}:8848", addresses[0]),
-            _folder: folder,
-        })
-    }
-
     /// Starts a subscriber for each service.
     fn consume(&mut self, sender: &SyncSender<DemoEvent>) -> Result<(), StatusError> {
         for service in SERVICES {
-            let words = ["subscribe", service, "--http", &self.http];
-            let mut consumer = Process::start(&words, |command| {
-                command.stdout(Stdio::piped()).stderr(Stdio::null());
-            })?;
+            let consumer = rollcall(&["subscribe", service, "--http", &self.client.address]);
+            let consumer = consumer.and_then(|mut it| it.stdout(Stdio::piped()).spawn());
+            let mut consumer = Process(consumer.map_err(failed)?);
             let (sender, output) = (sender.clone(), consumer.0.stdout.take());
             let lines = output.map(BufReader::new).into_iter();
             let lines = lines.flat_map(BufRead::lines).map_while(Result::ok);
@@ -186,74 +128,106 @@ impl Demo {
 
     fn play(&mut self, events: &Receiver<DemoEvent>) -> Result<(), Error> {
         for step in 0.. {
-            self.step(step)?.print()?;
+            outcome(self.step(step)).print()?;
             let until = Instant::now() + STEP;
-            loop {
-                let left = until.saturating_duration_since(Instant::now());
-                match events.recv_timeout(left) {
+            while Instant::now() < until {
+                match events.recv_timeout(POLL_INTERVAL) {
                     Ok(DemoEvent::Received(service, what)) => {
                         line(service, &format!("  subscribers receive  {what}")).print()?;
                     }
                     Ok(DemoEvent::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
-                    Err(RecvTimeoutError::Timeout) => break,
+                    Err(RecvTimeoutError::Timeout) => {}
+                }
+                if let Err(why) = self.nodes.check_running(1) {
+                    self.consumers.clear();
+                    // Ctrl-C reaches the nodes too.
+                    let mut rest = std::iter::from_fn(|| events.recv_timeout(STEP).ok());
+                    let is_stopped = rest.any(|it| matches!(it, DemoEvent::Stop));
+                    return if is_stopped {
+                        Ok(())
+                    } else {
+                        Err(failed(why).into())
+                    };
                 }
             }
         }
         Ok(())
     }
 
-    /// Starts, stops or crashes the next provider, and returns a line that describes it.
+    /// Starts, stops or crashes the next provider, renews the others, and describes what changed.
     fn step(&mut self, step: usize) -> Result<Output, StatusError> {
         let number = step * 4 % PROVIDERS;
-        let (service, port) = (SERVICES[number % SERVICES.len()], 8080 + number);
-        let provider = format!("127.0.0.1:{port}");
-        let action = match self.providers[number].take() {
-            None => {
-                let words = ["publish", service, &provider, "--http", &self.http];
-                let silent = |command: &mut Command| {
-                    command.stdout(Stdio::null()).stderr(Stdio::null());
-                };
-                self.providers[number] = Some(Process::start(&words, silent)?);
-                "registers"
-            }
-            Some(mut running) if step.is_multiple_of(2) => {
-                running.0.kill().map_err(failed)?;
-                "crashes; its lease expires within 10 s"
-            }
-            Some(_running) => "deregisters",
+        self.is_running[number] = !self.is_running[number];
+        let action = if self.is_running[number] {
+            "registers"
+        } else if step.is_multiple_of(2) {
+            "crashes; its lease expires within 10 s"
+        } else {
+            self.client.request("DELETE", &provider_path(number), "")?;
+            "deregisters"
         };
-        Ok(line(service, &format!("{provider} {action}")))
+        for number in (0..PROVIDERS).filter(|it| self.is_running[*it]) {
+            self.client
+                .request("PUT", &(provider_path(number) + "?ttl=10"), "")?;
+        }
+        let (service, address) = provider(number);
+        let output = line(service, &format!("{address} {action}"));
+        if !(step + 1).is_multiple_of(STEPS_PER_ENTRY) {
+            return Ok(output);
+        }
+        Ok(output.then(self.set_entry(ENTRIES.len() + step / STEPS_PER_ENTRY)?))
+    }
+
+    /// Writes the next entry in turn.
+    fn set_entry(&self, change: usize) -> Result<Output, StatusError> {
+        let (name, key) = ENTRIES[change % ENTRIES.len()];
+        let content = format!("{key}{}", 100 * (1 + change % 9));
+        let command = rollcall(&[
+            "config",
+            "set",
+            name,
+            &content,
+            "--http",
+            &self.client.address,
+        ]);
+        let status = command.and_then(|mut it| it.status()).map_err(failed)?;
+        if !status.success() {
+            return Err(StatusError::Refused(format!("cannot write {name}")));
+        }
+        Ok(line(name, &format!("config entry is set to  {content}")))
     }
 }
 
-fn node(address: Ipv4Addr, all: &str, folder: &Path, token: &str) -> Result<Process, StatusError> {
-    let (at, data) = (address.to_string(), folder.join(address.to_string()));
-    let secret = folder.join(SECRET_FILE);
-    let (data, secret) = (data.to_string_lossy(), secret.to_string_lossy());
-    let mut words = vec!["serve", "--bind", &at, "--data-dir", &data];
-    words.extend(["--drain-ms", "0", "--log-format", "human"]);
-    if all.contains(',') {
-        // The nodes share one machine, so each gets one core.
-        words.extend(["--meta", all, "--node-name", &at, "--cores", "1"]);
-        words.extend(["--cluster", "demo", "--cluster-secret-file", &secret]);
-    }
-    let log = File::create(log_of(address, folder)).map_err(failed)?;
-    let log = &log;
-    Process::start(&words, |command| {
-        // A browser needs the token. Commands on this host work without it.
-        command.env("ROLLCALL__ADMIN__TOKEN", token);
-        command.env("ROLLCALL__ADMIN__TRUST_LOOPBACK", "true");
-        command.stdout(Stdio::null());
-        command.stderr(log.try_clone().map_or_else(|_| Stdio::null(), Stdio::from));
-    })
+/// The service and the address of a provider.
+fn provider(number: usize) -> (&'static str, String) {
+    (
+        SERVICES[number % SERVICES.len()],
+        format!("127.0.0.1:{}", 8080 + number),
+    )
 }
 
-fn log_of(address: Ipv4Addr, folder: &Path) -> PathBuf {
-    folder.join(format!("{address}.log"))
+/// The path of a provider, whose parameters are its metadata.
+fn provider_path(number: usize) -> String {
+    let (service, address) = provider(number);
+    let metadata = if number < PROVIDERS - SERVICES.len() {
+        "version=1.4&track=stable"
+    } else {
+        "version=1.5&track=canary"
+    };
+    format!(
+        "/v1/services/{service}/{}",
+        escaped(&format!("{address}?{metadata}"))
+    )
+}
+
+/// A failed request does not end the demo: its user may have stopped a node or added a key.
+fn outcome(result: Result<Output, StatusError>) -> Output {
+    result.unwrap_or_else(|error| Output::line(format!("A request failed: {error}")))
 }
 
 fn instructions(addresses: &[Ipv4Addr], token: &str) -> String {
     let (first, last, service) = (addresses[0], addresses[addresses.len() - 1], SERVICES[0]);
+    let (entry, _) = ENTRIES[0];
     format!(
         "
 The demo runs {} and {PROVIDERS} providers that start, stop and crash. Press Ctrl-C to stop it.
@@ -271,6 +245,9 @@ Try these commands in another shell:
     rollcall subscribe {service} --http {last}:8848
     curl {last}:8848/v1/services/{service}
     rollcall publish {service} 10.0.0.7:80 --http {first}:8848
+    rollcall instance list {service} --http {first}:9603
+    rollcall config get {entry} --http {last}:9603
+    rollcall config history {entry} --http {first}:9603
     dig @{first} -p 9653 {service}.rollcall SRV
     rollcall status --http {first}:9615
 
@@ -292,19 +269,6 @@ fn line(service: &str, what: &str) -> Output {
     Output::line(format!("{service:<22}{what}"))
 }
 
-fn failed(error: std::io::Error) -> StatusError {
+fn failed(error: impl Display) -> StatusError {
     StatusError::Refused(format!("cannot run the demo: {error}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn node_addresses_are_consecutive_and_do_not_wrap() {
-        let two = vec![Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2)];
-
-        assert_eq!(consecutive(Ipv4Addr::LOCALHOST, 2), Some(two));
-        assert_eq!(consecutive(Ipv4Addr::from(u32::MAX), 2), None);
-    }
 }

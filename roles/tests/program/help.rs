@@ -135,3 +135,48 @@ fn every_manual_page_that_another_refers_to_is_written() {
     }
     assert_eq!(referred, paths().len() - 1);
 }
+
+#[test]
+fn the_help_lists_each_command_once_and_everyday_ones_first() {
+    let (_, help, _) = output(&mut rollcall(&["--help"]));
+
+    assert!(help.contains("[COMMAND]\n\nCommands:\n  status "), "{help}");
+    assert!(help.contains("\n\nCluster commands:\n  drain "), "{help}");
+    for command in help::command().get_subcommands() {
+        let row = format!("\n  {}  ", command.get_name());
+        assert_eq!(help.matches(&row).count(), 1, "{row}");
+    }
+}
+
+#[test]
+fn a_usual_guess_works_or_gets_a_tip() {
+    let parse =
+        |line| CommandLine::from_words(words(&format!("rollcall {line}"))).map(|it| it.command);
+
+    assert_eq!(
+        output(&mut rollcall(&["version"])),
+        output(&mut rollcall(&["--version"]))
+    );
+    for (guess, command) in [
+        ("members", "status"),
+        ("services --json", "list --json"),
+        ("config put a 1", "config set a 1"),
+        ("kv del a", "config delete a"),
+    ] {
+        assert_eq!(parse(guess).expect(guess), parse(command).expect(command));
+    }
+    for (guess, tip) in [
+        ("member list", "`rollcall status`"),
+        ("--config a get nodes", "`rollcall status`"),
+        ("catalog services", "`rollcall list`"),
+        ("services register web.json", "`rollcall publish "),
+        ("snapshot save a", "`rollcall backup FILE`"),
+        ("agent -dev", "`rollcall serve`"),
+        ("status --endpoints=a", "ROLLCALL_HTTP"),
+        ("list -o json", "have --json"),
+        ("stauts", "'status'"),
+    ] {
+        let error = parse(guess).expect_err(guess).to_string();
+        assert!(error.contains(tip), "{guess}: {error}");
+    }
+}

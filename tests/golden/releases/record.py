@@ -76,7 +76,7 @@ def http(method, url, body=None, kind="application/json"):
 def commands(path=()):
     """Yield each command with its positional arguments and its options."""
     text = run(*path, "--help")
-    listed = re.search(r"^Commands:\n((?:  .*\n)+)", text, re.MULTILINE)
+    listed = re.findall(r"^.*[Cc]ommands:\n((?:  .*\n)+)", text, re.MULTILINE)
     usage = re.search(r"^Usage: (.*)", text, re.MULTILINE)[1]
     usage = re.sub(r"--\S+ <[^>]+>|<COMMAND>", "", usage)
     positional = [SAMPLES.get(name, "x") for name in re.findall("<([^>]+)>", usage)]
@@ -86,7 +86,7 @@ def commands(path=()):
         for flag, kind in found
     ]
     yield [*path, *positional], options
-    for name in re.findall(r"^  (\S+)", listed[1] if listed else "", re.MULTILINE):
+    for name in re.findall(r"^  (\S+)", "".join(listed), re.MULTILINE):
         if name != "help":
             yield from commands((*path, name))
 

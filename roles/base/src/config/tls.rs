@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use rollcall_io::tls::{ClientFiles, TlsClientFiles, TlsFiles};
+use rollcall_io::tls::{ClientFiles, IssuedCertificate, TlsClientFiles, TlsFiles};
 use serde::{Serialize, Serializer};
 
 use super::settings::RawSettings;
@@ -83,7 +83,10 @@ impl TlsConfig {
             nacos,
             links,
         };
-        tls.check(settings);
+        // The file of a node may lack the key, which a command does not need.
+        if !settings.is_for_command {
+            tls.check(settings);
+        }
         tls
     }
 
@@ -134,6 +137,29 @@ impl TlsConfig {
             authority,
             identity,
         })
+    }
+
+    /// Like [`Self::trust`], for a command. The HTTP ports refuse a node's certificate, so with a
+    /// node's settings it presents `client.pem` from the directory of `client_authority`.
+    pub(crate) fn trust_of_command(&self) -> Option<TlsClientFiles> {
+        let mut trust = self.trust()?;
+        let certificate = self
+            .certificate
+            .as_deref()
+            .and_then(|it| IssuedCertificate::read(it).ok());
+        let is_node = certificate.is_some_and(|it| &*it.subject.role == "node");
+        if let Some(authority) = &self.client_authority
+            && (is_node || trust.identity.is_none())
+        {
+            let [certificate, key] =
+                ["client.pem", "client.key"].map(|it| authority.with_file_name(it));
+            if self.lets_strangers_in {
+                trust.identity = None;
+            } else if certificate.exists() {
+                trust.identity = Some((certificate, key));
+            }
+        }
+        Some(trust)
     }
 
     /// Whether a port in this mode requires a verified client certificate.

@@ -64,7 +64,7 @@ impl AdminClient {
         Self {
             token: config.admin.token.clone(),
             follows_hints: true,
-            ..Self::anonymous(address, config.tls.trust())
+            ..Self::anonymous(address, config.tls.trust_of_command())
         }
     }
 

@@ -5,6 +5,8 @@
 use clap::{Arg, Command, CommandFactory};
 
 use super::CommandLine;
+use super::groups::with_grouped_help;
+use super::guesses::with_aliases;
 use super::topics::TOPICS;
 
 /// The heading of the flags that configure a node.
@@ -80,11 +82,11 @@ pub fn command() -> Command {
     let root = with_topics(without_topics(), "rollcall");
     let topic = root.get_after_help().map(ToString::to_string);
     let codes = EXIT_CODES.map(|(code, meaning)| format!("\n  {code:<3} {meaning}"));
-    root.after_help(format!(
+    with_grouped_help(root.after_help(format!(
         "{}\n\nExit codes:{}",
         topic.unwrap_or_default(),
         codes.concat()
-    ))
+    )))
 }
 
 /// Every command but `help`, parents first, for generated documentation. Its `get_bin_name` is the path of its [`HelpTopic`].
@@ -119,7 +121,7 @@ fn with_flags(command: Command, flags: &[Arg]) -> Command {
     let own = flags.iter().cloned().map(|flag| match (name.as_str(), flag.get_id().as_str()) {
         ("serve", _) | ("check-config", "config") => flag,
         ("demo", "bind") => flag
-            .help("IPv4 address of the first node; further nodes use the following addresses [default: 127.0.0.1]")
+            .help("IPv4 address of the first node; further nodes use the following addresses [default: a free loopback address]")
             .help_heading(None::<&str>)
             .next_line_help(false),
         (_, "config") if sends_requests => flag
@@ -140,7 +142,7 @@ fn with_flags(command: Command, flags: &[Arg]) -> Command {
 fn with_topics(command: Command, path: &str) -> Command {
     let command = command.mut_subcommands(|inner| {
         let path = format!("{path} {}", inner.get_name());
-        with_topics(inner, &path)
+        with_topics(with_aliases(inner, &path), &path)
     });
     match HelpTopic::of(path) {
         Some(topic) => command.after_help(topic.text()),

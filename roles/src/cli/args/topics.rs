@@ -33,7 +33,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         details: "Accepts all options of `rollcall serve`, and masks secrets in the output. Warnings go to standard error.\n\
                   Exits with 64 if the configuration is invalid, and with 69 if a node would refuse a TLS file or the content\n\
                   of the data directory. What depends on this host or user is a warning, or with `--strict` an error: ports,\n\
-                  addresses, limits, io_uring and access to the data directory. It changes nothing and is safe while a node runs.",
+                  addresses, limits, io_uring and access to the data directory. It changes nothing and is safe while a node runs.\n\n\
+                  If the file is that of a systemd unit, the unit's variables, flags and credentials apply too.",
         examples: &["rollcall check-config --config /etc/rollcall/rollcall.toml"],
     },
     HelpTopic {
@@ -296,9 +297,9 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall backup",
         details: "The backup holds switches, the blacklist, persistent data, access keys, disabled clients and configuration\n\
-                  entries. It does not hold the registrations of connected clients. If the request fails, nothing is printed.\n\n\
+                  entries. It does not hold the registrations of connected clients. A failure keeps the previous file.\n\n\
                   Without the permission to read all configuration entries, the backup omits them, and the command warns.",
-        examples: &["rollcall backup > operators.json"],
+        examples: &["rollcall backup operators.json"],
     },
     HelpTopic {
         path: "rollcall restore",
@@ -323,7 +324,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         path: "rollcall export-sofaregistry",
         details: "SOFARegistry cannot list its values. The command exports the blacklist and the values that connected\n\
                   clients watch; name any others with --id. It stores nothing in SOFARegistry.",
-        examples: &["rollcall export-sofaregistry 10.9.0.1,10.9.0.2 > old.json"],
+        examples: &["rollcall export-sofaregistry 10.9.0.1,10.9.0.2 --output old.json"],
     },
     HelpTopic {
         path: "rollcall access",
@@ -452,10 +453,16 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall demo",
-        details: "The nodes use the default ports and a temporary data directory. Providers start, stop and crash while the\n\
-                  demo prints what subscribers receive. It also prints a token for signing in to the console. Press\n\
-                  Ctrl-C to stop everything.",
+        details: "The nodes use the default ports and a temporary data directory. If a port is taken, they use another loopback\n\
+                  address, or the demo exits with 1. It never contacts a node that it did not start.\n\n\
+                  Providers with metadata start, stop and crash, and configuration entries change. The demo prints what\n\
+                  subscribers receive, and a token for signing in to the console. Press Ctrl-C to stop everything.",
         examples: &["rollcall demo --nodes 3"],
+    },
+    HelpTopic {
+        path: "rollcall version",
+        details: "For the versions of the nodes, see `rollcall status`.",
+        examples: &["rollcall version"],
     },
     HelpTopic {
         path: "rollcall completions",

@@ -16,7 +16,8 @@ use std::path::{Path, PathBuf};
 use rollcall_core::encoding::saved_text::BYTE_ORDER_MARK;
 use rollcall_io::tls::{IssuedCertificate, RevokedName};
 
-use super::{CertificateError, replace};
+use super::CertificateError;
+use crate::cli::output_file::{Readers, replace};
 
 /// The content of an authority's two record files.
 #[derive(Debug, Default)]
@@ -71,7 +72,7 @@ impl Ledger {
             (&self.revoked_file, revoked.collect()),
         ] {
             if !text.is_empty() {
-                replace(file, 0o644, &text)
+                replace(file, Readers::All, &text)
                     .map_err(|error| CertificateError::File(file.clone(), error))?;
             }
         }

@@ -1,21 +1,17 @@
 //! `rollcall config export`: writes one namespace as a zip file in the format of Nacos.
 
-use std::io::{self, BufWriter, Write};
-use std::path::Path;
-
 use rollcall_admin::configs::record::{self, ConfigRecord};
 use rollcall_base::config_archive::{self, ExportFormat};
-use rollcall_core::meta::config::ConfigEntry;
 use serde::Deserialize;
-use tempfile::NamedTempFile;
 
-use super::{STANDARD_INPUT, warn_if_stale};
+use super::warn_if_stale;
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ConfigExportArgs;
 use crate::cli::client::CommandClient;
 use crate::cli::error::Error;
 use crate::cli::no_match::ScopedName;
 use crate::cli::output::{Output, warn};
+use crate::cli::output_file::{self, Readers};
 use crate::cli::status::StatusError;
 
 #[derive(Deserialize)]
@@ -32,7 +28,7 @@ pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Out
     let any_key = record::key(namespace, group, "any").map_err(Error::input)?;
     let namespace = any_key.namespace();
     let unwritable = |error| Error::File(args.file.clone(), error);
-    let file = create_beside(&args.file).map_err(unwritable)?;
+    output_file::check(&args.file).map_err(unwritable)?;
     let path = format!(
         "/api/configs/export?namespace={}&group={}",
         escaped(namespace),
@@ -75,7 +71,10 @@ pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Out
         let why = format!("there is no entry to export{scope}{near}");
         return Err(StatusError::Refused(why).into());
     }
-    write(file, &entries, &args.file).map_err(unwritable)?;
+    output_file::replace_with(&args.file, Readers::Owner, |sink| {
+        config_archive::write(sink, &entries, ExportFormat::V2)
+    })
+    .map_err(unwritable)?;
     let noun = if entries.len() == 1 {
         "entry"
     } else {
@@ -86,22 +85,4 @@ pub(super) fn run(client: &CommandClient, args: &ConfigExportArgs) -> Result<Out
         entries.len(),
         args.file.display()
     )))
-}
-
-/// A file with mode 0600 that will replace `path`, so that a failure leaves an earlier export whole.
-fn create_beside(path: &Path) -> io::Result<NamedTempFile> {
-    if path == Path::new(STANDARD_INPUT) || path.symlink_metadata().is_ok_and(|it| !it.is_file()) {
-        return Err(io::Error::other("it is not a regular file"));
-    }
-    let path = std::path::absolute(path)?;
-    NamedTempFile::new_in(path.parent().unwrap_or(&path))
-}
-
-fn write(file: NamedTempFile, entries: &[ConfigEntry], path: &Path) -> io::Result<()> {
-    let mut sink = BufWriter::new(file.as_file());
-    config_archive::write(&mut sink, entries, ExportFormat::V2)?;
-    sink.flush()?;
-    drop(sink);
-    file.as_file().sync_all()?;
-    Ok(file.persist(path).map(drop)?)
 }

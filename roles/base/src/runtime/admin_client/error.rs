@@ -69,7 +69,7 @@ fn advice(address: &str, error: &io::Error) -> &'static str {
             "check [tls] authority, and that the node's certificate is valid for the host in --http"
         }
         io::ErrorKind::InvalidData if text.contains("fatal alert") => {
-            "the node refused the TLS connection: check the client certificate in [tls] certificate and key"
+            "the node refused the TLS connection: check the client certificate in [tls] certificate and key; with the settings of a node, put client.pem and client.key beside its [tls] client_authority"
         }
         io::ErrorKind::InvalidData => {
             "the port does not seem to use TLS: try --http without https://"
