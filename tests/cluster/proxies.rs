@@ -100,7 +100,8 @@ fn check_trust(node: &Rollcall) {
     for header in ["", LOCAL, &header("127.0.0.1")] {
         let mut client = node.client();
         client.send_bytes(header.as_bytes());
-        let result = Value::decode(&client.request(&cancel_addresses(&["127.0.0.1:1"])).content);
+        let id = client.send(&cancel_addresses(&["127.0.0.1:1"]));
+        let result = Value::decode(&client.response(id).content);
         assert_eq!(*result.field("success"), Value::Bool(header.is_empty()));
         assert_eq!(send(meta, header, "GET /livez", "").status, 200);
         let expected = if header.is_empty() { 200 } else { 403 };

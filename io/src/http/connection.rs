@@ -100,19 +100,7 @@ async fn serve_stream<S: HttpService>(
     let ended = match run_hyper(&transport, &permit, &origin, &*service).await {
         ConnectionOutcome::Http2(unread) => {
             drop(permit);
-            // The runtime closes its own descriptor, but the duplicate keeps the socket open.
-            // HTTP/2 over TLS has a separate port.
-            if let HttpStream::Plain(stream) = &*transport.stream.borrow()
-                && let Ok(socket) = duplicate_socket(stream)
-            {
-                let forwarded = matches!(origin.kind, PeerKind::Forwarded { .. }).then_some(peer);
-                service.take_over(Http2Connection {
-                    socket,
-                    unread,
-                    forwarded,
-                });
-            }
-            return;
+            return pass_http2(&transport.stream.borrow(), unread, &origin, &*service);
         }
         ConnectionOutcome::Handoff(handoff) => {
             drop(permit);
@@ -149,6 +137,26 @@ async fn serve_stream<S: HttpService>(
         }
     }
     shut_down(transport.stream.borrow().socket(), Shutdown::Both);
+}
+
+/// Gives the service a connection that speaks HTTP/2. HTTP/2 over TLS has a separate port.
+fn pass_http2(
+    stream: &HttpStream,
+    unread: Bytes,
+    origin: &ConnectionOrigin,
+    service: &impl HttpService,
+) {
+    // The runtime closes its own descriptor, but the duplicate keeps the socket open.
+    if let HttpStream::Plain(stream) = stream
+        && let Ok(socket) = duplicate_socket(stream)
+    {
+        let forwarded = matches!(origin.kind, PeerKind::Forwarded { .. }).then_some(origin.peer);
+        service.take_over(Http2Connection {
+            socket,
+            unread,
+            forwarded,
+        });
+    }
 }
 
 /// Reads what may precede HTTP: a PROXY protocol header, then a TLS handshake. Also returns the bytes

@@ -249,8 +249,9 @@ fn trusted_proxies_name_the_client_on_every_port() {
         Proxy::trusted_haproxy(node.nacos(), "tcp", "send-proxy"),
         register_by_grpc,
     );
-    let forwarding =
-        |port, options| Proxy::trusted_haproxy(port, "http\n option forwardfor", options);
+    let forwarding = |port, options| {
+        Proxy::trusted_haproxy(port, "http\n option forwardfor\n http-reuse never", options)
+    };
     check(forwarding(node.nacos(), ""), register_by_http);
     check(forwarding(node.nacos_grpc(), "proto h2"), register_by_grpc);
     let directives = format!(
