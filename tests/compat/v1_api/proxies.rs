@@ -269,7 +269,12 @@ fn register_by_http(server: SocketAddr, service: &str) {
 
 fn register_by_grpc(server: SocketAddr, service: &str) {
     let instance = serde_json::json!({"ip": "a.invalid", "port": 80});
-    let response = NacosGrpcClient::connect(server).register(service, &instance);
+    // As in the SDKs, a check comes first. HAProxy opens a second connection for a call that arrives during its handshake.
+    let mut client = NacosGrpcClient::connect_without_stream(server);
+    client.call("ServerCheckRequest", &serde_json::json!({}));
+    client.open_stream();
+    client.set_up("raw");
+    let response = client.register(service, &instance);
     assert_eq!(response["resultCode"], 200, "{service}: {response}");
 }
 
