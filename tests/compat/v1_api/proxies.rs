@@ -249,15 +249,30 @@ fn trusted_proxies_name_the_client_on_every_port() {
         Proxy::trusted_haproxy(node.nacos(), "tcp", "send-proxy"),
         register_by_grpc,
     );
-    let forwarding = |port, options| {
-        Proxy::trusted_haproxy(port, "http\n option forwardfor\n http-reuse never", options)
-    };
+    let forwarding =
+        |port, options| Proxy::trusted_haproxy(port, "http\n option forwardfor", options);
     check(forwarding(node.nacos(), ""), register_by_http);
-    check(forwarding(node.nacos_grpc(), "proto h2"), register_by_grpc);
     let directives = format!(
         "proxy_bind {TRUSTED}; proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;"
     );
     check(Proxy::nginx(node.nacos(), &directives), register_by_http);
+
+    // In this mode HAProxy may put a call on a second connection, so the client only opens its stream.
+    let haproxy = forwarding(node.nacos_grpc(), "proto h2");
+    let _client = NacosGrpcClient::connect_as(haproxy.address, "behind-h2");
+    let listed = || {
+        node.addresses
+            .connections("")
+            .iter()
+            .map(ToString::to_string)
+            .find(|it| it.contains("behind-h2"))
+    };
+    eventually("the client is listed", || listed().is_some());
+    let client = listed().expect("a client");
+    assert!(
+        client.contains("127.0.0.1:") && !client.contains(TRUSTED),
+        "{client}"
+    );
 }
 
 /// The client claims another address, which must not count.
@@ -269,12 +284,7 @@ fn register_by_http(server: SocketAddr, service: &str) {
 
 fn register_by_grpc(server: SocketAddr, service: &str) {
     let instance = serde_json::json!({"ip": "a.invalid", "port": 80});
-    // As in the SDKs, a check comes first. HAProxy opens a second connection for a call that arrives during its handshake.
-    let mut client = NacosGrpcClient::connect_without_stream(server);
-    client.call("ServerCheckRequest", &serde_json::json!({}));
-    client.open_stream();
-    client.set_up("raw");
-    let response = client.register(service, &instance);
+    let response = NacosGrpcClient::connect(server).register(service, &instance);
     assert_eq!(response["resultCode"], 200, "{service}: {response}");
 }
 
