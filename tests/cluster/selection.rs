@@ -25,21 +25,19 @@ access list | 0 | there are no access keys
 publish a b --while true --zone east | 0 | in the zone of the node that they contact
 status --node-name n2 | 0 | --http selects the node to contact";
 
-fn node_with_services() -> Rollcall {
-    let node = Rollcall::start(1);
+fn register_services(node: &Rollcall, headers: &str) {
     for target in [
         "shop/127.0.0.7:80?namespace=prod",
         "cart/127.0.0.8:80?namespace=public",
         "card/127.0.0.9:80?namespace=",
     ] {
         let path = format!("/v1/services/{target}&ttl=600");
-        let put = http::request(node.addresses.session, "PUT", &path, None);
+        let put = http::send(node.addresses.session, "PUT", &path, headers, "");
         assert_eq!((put.status, put.header("warning")), (200, None));
     }
     eventually("each service is in its namespace", || {
         Cli::line("list").at(node.addresses.session).ok() == "card\ncart\nshop --instance-id prod\n"
     });
-    node
 }
 
 #[track_caller]
@@ -56,7 +54,8 @@ fn assert_reports(command: Cli, code: &str, end: &str) {
 
 #[test]
 fn a_selection_takes_effect_or_is_reported() {
-    let node = node_with_services();
+    let node = Rollcall::start(1);
+    register_services(&node, "");
     let at = node.addresses.session;
     for (line, part) in [
         ("config set orders.yaml a:1 --namespace prod", "Stored"),
@@ -76,6 +75,8 @@ fn a_selection_takes_effect_or_is_reported() {
         let parts: Vec<_> = case.split(" | ").collect();
         assert_reports(Cli::line(parts[0]).at(at), parts[1], parts[2]);
     }
+    let pin = Cli::line("instance offline shop 127.0.0.7:80 --pin");
+    assert_eq!(pin.at(at).ok(), "");
     for route in [
         "/v1/instances/shop?",
         "/v1/history/shop?",
@@ -96,7 +97,11 @@ fn a_selection_takes_effect_or_is_reported() {
 
 #[test]
 fn a_pattern_covers_services_and_entries_alike_and_hints_stay_within_it() {
-    let node = node_with_services();
+    let node = Rollcall::start(1);
+    register_services(
+        &node,
+        &Key::add(&node, "provider", &["--publish", "*"]).bearer(),
+    );
     let command = |line| Cli::line(line).at(node.addresses.session);
     command("config set cart 1").ok();
     command("config set card 2").ok();
@@ -104,7 +109,7 @@ fn a_pattern_covers_services_and_entries_alike_and_hints_stay_within_it() {
     let key = Key::add(
         &node,
         "orders",
-        &["--subscribe", pattern, "--read-config", pattern, "--anyway"],
+        &["--subscribe", pattern, "--read-config", pattern],
     );
     let with_key = |line| command(line).key(Some(&key));
 

@@ -12,6 +12,7 @@ pub fn check_local(command: &Command, flags: &Flags) {
         Command::Journal { .. }
         | Command::Tls { .. }
         | Command::ExportSofaregistry { .. }
+        | Command::Version
         | Command::Completions { .. }
         | Command::Man { .. } => warn_unless(flags, &[], |_| ""),
         _ => {}

@@ -141,6 +141,10 @@ fn set(
             ScopedName::from(&service.id()).scope(),
             near_instances(client, instance)
         ));
+        if target.pin {
+            // The instance may never have existed, so a confirmation would mislead.
+            return Ok(Output::default());
+        }
     }
     Ok(confirmation(instance, &result))
 }
