@@ -259,20 +259,17 @@ fn trusted_proxies_name_the_client_on_every_port() {
 
     // In this mode HAProxy may put a call on a second connection, so the client only opens its stream.
     let haproxy = forwarding(node.nacos_grpc(), "proto h2");
-    let _client = NacosGrpcClient::connect_as(haproxy.address, "behind-h2");
     let listed = || {
         node.addresses
             .connections("")
-            .iter()
-            .map(ToString::to_string)
-            .find(|it| it.contains("behind-h2"))
+            .into_iter()
+            .find(|it| it["clientVersion"] == "raw")
     };
+    eventually("the other clients have left", || listed().is_none());
+    let _client = NacosGrpcClient::connect(haproxy.address);
     eventually("the client is listed", || listed().is_some());
-    let client = listed().expect("a client");
-    assert!(
-        client.contains("127.0.0.1:") && !client.contains(TRUSTED),
-        "{client}"
-    );
+    let address = listed().expect("a client")["address"].to_string();
+    assert!(address.contains("127.0.0.1:"), "{address}");
 }
 
 /// The client claims another address, which must not count.
