@@ -85,6 +85,33 @@ fn revoking_a_name_revokes_all_its_earlier_certificates_and_no_later_one() {
 }
 
 #[test]
+fn a_node_trusts_both_authorities_of_a_rotation_and_keeps_their_revocations() {
+    let (old, next) = (Certificates::new(), Certificates::new());
+    old.run_tls("sign", &["leaked", "--for", "operator"]);
+    old.run_tls("revoke", &["leaked"]);
+    for name in ["nodes-ca.pem", "clients-ca.pem"] {
+        let files = [old.file(name), next.file(name)];
+        let both = files
+            .each_ref()
+            .map(|file| std::fs::read(file).expect("a CA file"));
+        for file in files {
+            std::fs::write(file, both.concat()).expect("a writable file");
+        }
+    }
+
+    let node = Rollcall::with(old.with_client_tls(Options::cores(1)));
+
+    for (issuer, name, is_accepted) in [
+        (&old, "operator", true),
+        (&next, "operator", true),
+        (&old, "leaked", false),
+    ] {
+        let output = issuer.run_as_operator(name, &["status"], node.addresses.meta);
+        assert_eq!(output.status.success(), is_accepted, "{name}: {output:?}");
+    }
+}
+
+#[test]
 fn an_unknown_name_is_revoked_only_on_request_and_a_node_at_its_own_authority() {
     let certificates = Certificates::new();
     let revoke = |words: &[&str]| {

@@ -112,7 +112,11 @@ impl CertificateFolder {
                 return Err(CertificateError::Exists(file));
             }
             let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-            let mut params = params(name, subject, &format!("{name} {subject}"), AUTHORITY_DAYS);
+            // A revocation list applies to every authority of its issuer's name, so the
+            // authorities of a rotation need different names.
+            let id = crc32fast::hash(key.public_key_raw());
+            let common_name = format!("{name} {subject} {id:08x}");
+            let mut params = params(name, subject, &common_name, AUTHORITY_DAYS);
             params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
             params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
             self.write(authority, &params.self_signed(&key)?.pem(), &key)?;
