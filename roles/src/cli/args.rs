@@ -62,7 +62,14 @@ impl CommandLine {
     /// Parses a command line, starting with the program name. A request for help or the version is an [`Error::Usage`] too.
     pub fn from_words(words: impl IntoIterator<Item = OsString>) -> Result<Self, Error> {
         let words = Vec::from_iter(words);
-        match help::command().try_get_matches_from(&words) {
+        let parsed = match help::command().try_get_matches_from(&words) {
+            // Rendering the help costs as much as parsing, so it is done only on request.
+            Err(error) if error.kind() == ErrorKind::DisplayHelp => {
+                groups::with_grouped_help(help::command()).try_get_matches_from(&words)
+            }
+            parsed => parsed,
+        };
+        match parsed {
             Ok(matches) => Ok(Self::from_arg_matches(&matches)?),
             Err(error) => Err(match group_help(&error) {
                 Some(help) => Error::NoSubcommand(help),

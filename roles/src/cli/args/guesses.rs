@@ -58,7 +58,7 @@ const COMMAND_TIPS: &[(&str, &str)] = &[
         "use `rollcall instance list SERVICE`",
     ),
     ("get|list|create namespace|namespaces|ns", NAMESPACES),
-    ("get|list|describe|show service|services|svc", SERVICES),
+    ("get|list|describe|health service|services|svc", SERVICES),
     (
         "service|services|instance|instances register|add|create",
         REGISTER,

@@ -5,7 +5,6 @@
 use clap::{Arg, Command, CommandFactory};
 
 use super::CommandLine;
-use super::groups::with_grouped_help;
 use super::guesses::with_aliases;
 use super::topics::TOPICS;
 
@@ -82,11 +81,11 @@ pub fn command() -> Command {
     let root = with_topics(without_topics(), "rollcall");
     let topic = root.get_after_help().map(ToString::to_string);
     let codes = EXIT_CODES.map(|(code, meaning)| format!("\n  {code:<3} {meaning}"));
-    with_grouped_help(root.after_help(format!(
+    root.after_help(format!(
         "{}\n\nExit codes:{}",
         topic.unwrap_or_default(),
         codes.concat()
-    )))
+    ))
 }
 
 /// Every command but `help`, parents first, for generated documentation. Its `get_bin_name` is the path of its [`HelpTopic`].
