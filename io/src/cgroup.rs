@@ -1,59 +1,155 @@
 //! Reads the resource limits of this process's cgroups, from its own group up to the root.
+//!
+//! The name of a mount point does not follow from its controllers: `cpuacct,cpu` may be mounted at
+//! `cpu,cpuacct`, at `cpu` or outside `/sys`. The mount table has the answer.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The lowest limit of any group up to the root. `v2` and `v1` read it from a group's directory;
-/// `v1` is called for the hierarchy of `controller`.
+const USUAL_ROOT: &str = "/sys/fs/cgroup";
+
+/// Reads a limit from a group's directory.
+type ReadLimit<T> = fn(&Path) -> Option<T>;
+
+/// The lowest limit of any group up to the root. `v1` is called for the hierarchy of `controller`.
 pub(crate) fn lowest_limit<T: Ord>(
     controller: &str,
-    v2: fn(&Path) -> Option<T>,
-    v1: fn(&Path) -> Option<T>,
+    v2: ReadLimit<T>,
+    v1: ReadLimit<T>,
 ) -> Option<T> {
-    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-    let of_group = |line| {
-        let (root, relative, is_v2) = parse_line(line, controller)?;
-        let read = if is_v2 { v2 } else { v1 };
-        relative
-            .ancestors()
-            .filter_map(|group| read(&root.join(group)))
-            .min()
-    };
-    groups.lines().filter_map(of_group).min()
+    // The name of an unrelated mount need not be UTF-8.
+    let text = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
+    let (groups, mounts) = (text("/proc/self/cgroup"), text("/proc/self/mountinfo"));
+    let limits = groups.lines().filter_map(|line| {
+        let group = Group::parse(line, controller)?;
+        let read = if group.is_v2() { v2 } else { v1 };
+        group.lowest_limit(&mounts, Path::new(USUAL_ROOT), read)
+    });
+    limits.min()
 }
 
-/// Parses a line such as `0::/system.slice` into the mount point, the path below it, and whether
-/// the hierarchy is v2.
-fn parse_line<'a>(line: &'a str, controller: &str) -> Option<(PathBuf, &'a Path, bool)> {
-    let mut fields = line.splitn(3, ':').skip(1);
-    let (controllers, group) = (fields.next()?, fields.next()?);
-    let relative = Path::new(group.trim_start_matches('/'));
-    if controllers.is_empty() {
-        return Some(("/sys/fs/cgroup".into(), relative, true));
+/// This process's group in one hierarchy.
+struct Group<'a> {
+    /// Empty for cgroup v2.
+    controllers: Vec<&'a str>,
+    path: &'a Path,
+}
+
+/// Where a hierarchy is visible.
+struct Mount {
+    /// The group at the mount point. A container may see only its own.
+    root: PathBuf,
+    point: PathBuf,
+}
+
+impl<'a> Group<'a> {
+    /// Parses a line such as `4:cpu,cpuacct:/docker/1`, unless its hierarchy lacks `controller`.
+    fn parse(line: &'a str, controller: &str) -> Option<Self> {
+        let mut fields = line.splitn(3, ':').skip(1);
+        let group = Self {
+            controllers: fields.next()?.split_terminator(',').collect(),
+            path: Path::new(fields.next()?),
+        };
+        (group.is_v2() || group.controllers.contains(&controller)).then_some(group)
     }
-    let has_controller = controllers.split(',').any(|name| name == controller);
-    has_controller.then(|| {
-        let root = format!("/sys/fs/cgroup/{controllers}").into();
-        (root, relative, false)
-    })
+
+    fn is_v2(&self) -> bool {
+        self.controllers.is_empty()
+    }
+
+    fn lowest_limit<T: Ord>(&self, mounts: &str, usual: &Path, read: ReadLimit<T>) -> Option<T> {
+        let lowest = |mount: Mount| {
+            let groups = self.path.strip_prefix(&mount.root).ok()?.ancestors();
+            groups.filter_map(|it| read(&mount.point.join(it))).min()
+        };
+        let listed = mounts.lines().filter_map(|line| self.parse_mount(line));
+        let limit = listed.filter_map(lowest).min();
+        limit.or_else(|| self.usual_mounts(usual).filter_map(lowest).min())
+    }
+
+    /// Parses a line of the mount table, if it is a mount of this hierarchy.
+    fn parse_mount(&self, line: &str) -> Option<Mount> {
+        let (mount, file_system) = line.split_once(" - ")?;
+        let mut fields = file_system.split(' ');
+        let (kind, options) = (fields.next()?, fields.nth(1)?);
+        let is_this_hierarchy = match self.controllers.first() {
+            None => kind == "cgroup2",
+            Some(controller) => kind == "cgroup" && options.split(',').any(|it| it == *controller),
+        };
+        let mut paths = mount.split(' ').skip(3).map(unescape);
+        let (root, point) = (paths.next()?, paths.next()?);
+        is_this_hierarchy.then_some(Mount { root, point })
+    }
+
+    /// The conventional mounts, for a sandbox whose mount table is missing or names other groups.
+    fn usual_mounts(&self, usual: &Path) -> impl Iterator<Item = Mount> {
+        let mut names: Vec<_> = self
+            .controllers
+            .iter()
+            .rev()
+            .map(|&it| it.to_owned())
+            .collect();
+        names.extend([names.join(","), self.controllers.join(",")]);
+        names.into_iter().map(move |name| Mount {
+            root: "/".into(),
+            point: usual.join(name),
+        })
+    }
+}
+
+/// Decodes a path of the mount table. The names of systemd's groups often contain backslashes.
+fn unescape(path: &str) -> PathBuf {
+    path.replace("\\040", " ").replace("\\134", "\\").into()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn each_hierarchy_has_its_folder() {
-        let v2 = parse_line("0::/system.slice/rollcall.service", "cpu");
-        let v1 = parse_line("4:cpu,cpuacct:/docker/1", "cpu");
+    /// The limit of `group`, given the limits by directory. `@` in `mount` is their parent.
+    fn limit(group: &str, mount: &str, limits: &[(&str, u32)]) -> Option<u32> {
+        let root = tempfile::tempdir().expect("a directory");
+        for (directory, limit) in limits {
+            let directory = root.path().join(directory);
+            fs::create_dir_all(&directory).expect("writable");
+            fs::write(directory.join("limit"), limit.to_string()).expect("writable");
+        }
+        let mounts = format!("33 32 0:30 {mount}").replace('@', &root.path().to_string_lossy());
+        Group::parse(group, "cpu")?.lowest_limit(&mounts, root.path(), |group| {
+            fs::read_to_string(group.join("limit")).ok()?.parse().ok()
+        })
+    }
 
-        let here = Path::new("system.slice/rollcall.service");
-        assert_eq!(v2, Some(("/sys/fs/cgroup".into(), here, true)));
-        let there = Path::new("docker/1");
-        assert_eq!(
-            v1,
-            Some(("/sys/fs/cgroup/cpu,cpuacct".into(), there, false))
-        );
-        assert_eq!(parse_line("4:cpu,cpuacct:/docker/1", "memory"), None);
+    #[test]
+    fn the_mount_table_locates_a_hierarchy() {
+        let limits = [("any name/a", 2), ("any name/a/b", 3), ("any name/c", 1)];
+        for (group, file_system, expected) in [
+            ("4:cpuacct,cpu:/a/b", "cgroup none rw,cpu,cpuacct", Some(2)),
+            ("0::/a/b", "cgroup2 cgroup2 rw", Some(2)),
+            ("0::/a/b", "cgroup cgroup rw,cpu", None),
+            ("4:cpu:/a/b", "cgroup cgroup rw,cpuset", None),
+            ("4:cpuset:/a/b", "cgroup cgroup rw,cpuset", None),
+        ] {
+            let mount = format!(r"/ @/any\040name rw shared:9 - {file_system}");
+
+            assert_eq!(limit(group, &mount, &limits), expected, "{group} {mount}");
+        }
+    }
+
+    #[test]
+    fn a_container_sees_its_own_group_at_the_mount_point() {
+        let mount = r"/a\134x2db @/cpu ro - cgroup cgroup rw,cpu";
+        let limits = [("cpu", 4), ("cpu/unit", 2)];
+
+        assert_eq!(limit(r"1:cpu:/a\x2db", mount, &limits), Some(4));
+        assert_eq!(limit(r"1:cpu:/a\x2db/unit", mount, &limits), Some(2));
+    }
+
+    #[test]
+    fn the_usual_names_need_no_mount_table() {
+        for name in ["cpu", "cpu,cpuacct", "cpuacct,cpu"] {
+            assert_eq!(limit("4:cpu,cpuacct:/a", "", &[(name, 2)]), Some(2));
+        }
+        assert_eq!(limit("0::/a", "", &[("a", 2)]), Some(2));
     }
 }
