@@ -147,13 +147,75 @@ fn a_new_configuration_restarts_the_pods_and_scaling_does_not() {
 }
 
 #[test]
-fn values_that_cannot_form_a_cluster_are_refused() {
+fn invalid_values_are_refused() {
     for (values, reason) in [
         (json!({ "replicas": 2 }), "at least metaNodes"),
         (json!({ "replicas": 4, "metaNodes": 4 }), "1, 3, 5, 7 or 9"),
+        (json!({ "replicaCount": 5 }), "replicaCount"),
+        (json!({ "replicas": "three" }), "replicas"),
+        (json!({ "persistence": { "size": "10GB" } }), "size"),
+        (json!({ "spread": { "hosts": "Always" } }), "hosts"),
     ] {
         let rendered = helm(&["template", "prod"], &values);
         assert!(!rendered.status.success());
         assert!(String::from_utf8_lossy(&rendered.stderr).contains(reason));
+    }
+}
+
+#[test]
+fn pods_avoid_each_other_in_addition_to_the_given_affinity() {
+    let key = "preferredDuringSchedulingIgnoredDuringExecution";
+    let given = json!({ "weight": 1, "podAffinityTerm": { "topologyKey": "rack" } });
+    let release = Release::render(&json!({ "affinity": { "podAntiAffinity": { key: [given] } } }));
+
+    let terms = &release.pod()["spec"]["affinity"]["podAntiAffinity"][key];
+    let own = &terms[1]["podAffinityTerm"];
+    assert_eq!(terms[0], given);
+    assert_eq!(own["topologyKey"], "kubernetes.io/hostname");
+    assert!(selects(&own["labelSelector"]["matchLabels"], release.pod()));
+}
+
+/// Renders the chart as if `live` were installed. `pods` has `+` for each ready pod and `-` for
+/// each other. A copy of the chart looks these objects up in its values, not at an API server.
+fn upgrade(live: &Release, pods: &str, value: &str) -> Output {
+    let mut objects = json!({ "prod-rollcall": live.get("StatefulSet") });
+    for (ordinal, state) in pods.char_indices() {
+        let ready =
+            json!({ "type": "Ready", "status": if state == '+' { "True" } else { "False" } });
+        objects[format!("prod-rollcall-{ordinal}")] =
+            json!({ "metadata": {}, "status": { "conditions": [ready] } });
+    }
+    let script = r#"cp -r "$0/helm/rollcall" chart
+        sed -Ei 's/lookup .* [$]namespace/get $.root.Values.global/' chart/templates/_update.tpl
+        helm template prod chart --namespace registry --set-json "global=$1" --set "$2""#;
+    let directory = tempfile::tempdir().unwrap();
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script, TUNING, &objects.to_string(), value]);
+    shell.current_dir(&directory).output().unwrap()
+}
+
+#[test]
+fn an_upgrade_stops_no_ready_pod_while_another_is_down() {
+    let live = Release::render(&json!({ "replicas": 4 }));
+    for (pods, value, is_allowed) in [
+        ("++++", "image.tag=next", true),
+        ("-+++", "image.tag=next", false),
+        ("+-+-", "image.tag=next", false),
+        ("+++-", "image.tag=next", true),
+        ("----", "image.tag=next", true),
+        ("-+++", "image.tag=next,updateStrategy=OnDelete", true),
+        ("-+++", "replicas=5", true),
+        ("-+++", "replicas=3", false),
+        ("-+++", "replicas=0", true),
+    ] {
+        let output = upgrade(&live, pods, &format!("replicas=4,{value}"));
+
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(
+            output.status.success(),
+            is_allowed,
+            "{pods} {value} {error}"
+        );
+        assert_eq!(error.contains("would stop"), !is_allowed, "{error}");
     }
 }

@@ -13,6 +13,14 @@ replicas: 3
 # How many of them, counted from the first, also run Raft: 1, 3, 5, 7 or 9. Do not change it after the installation.
 metaNodes: 3
 
+# With RollingUpdate, `helm upgrade` replaces the pods one at a time, and refuses to stop one while another is down.
+# With OnDelete, a pod is replaced only when you delete it.
+updateStrategy: RollingUpdate
+admissionPolicy:
+  # Makes the API server pause any rollout while a pod is down, also one that `helm upgrade` did not start.
+  # Needs Kubernetes 1.30, and the cluster-wide permission to create a ValidatingAdmissionPolicy.
+  enabled: false
+
 # Client protocols that need no access key. With an empty list, every client needs one.
 open: [bolt, nacos]
 

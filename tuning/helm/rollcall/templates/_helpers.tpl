@@ -44,3 +44,17 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- $inNamespace := printf "%s.%s" $name .Release.Namespace -}}
 {{- join "," (list $name $inNamespace (printf "%s.svc" $inNamespace) (printf "%s.svc.%s" $inNamespace .Values.clusterDomain)) -}}
 {{- end -}}
+
+{{/*
+The value `affinity`, plus a preference for hosts without a pod of this release. The spread constraints are not enough: the
+scheduler ignores all soft constraints for a host that lacks the label of one, such as the zone.
+*/}}
+{{- define "rollcall.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) -}}
+{{- $anti := $affinity.podAntiAffinity | default dict -}}
+{{- $key := "preferredDuringSchedulingIgnoredDuringExecution" -}}
+{{- $selector := dict "matchLabels" (include "rollcall.selector" . | fromYaml) -}}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector -}}
+{{- $terms := append (get $anti $key | default list) (dict "weight" 100 "podAffinityTerm" $term) -}}
+{{- toYaml (set $affinity "podAntiAffinity" (set $anti $key $terms)) -}}
+{{- end -}}
