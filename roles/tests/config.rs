@@ -13,6 +13,8 @@ mod as_saved;
 mod bad_input;
 #[path = "config/compatibility.rs"]
 mod compatibility;
+#[path = "config/overrides.rs"]
+mod overrides;
 #[path = "config/peer_list.rs"]
 mod peer_list;
 #[path = "config/reference.rs"]
@@ -56,6 +58,20 @@ fn every_valid_file_and_every_profile_is_taken() {
             );
         }
     }
+}
+
+#[test]
+fn the_profiles_serve_the_clients_that_they_describe() {
+    let profile = |text| parse("profile", text).expect("valid");
+    let large = profile(include_str!("../../tuning/profiles/large.toml"));
+    let full = profile(include_str!("../../tuning/profiles/box.toml"));
+
+    let settings = large.to_string();
+    for address in ["[::]:9600", "[::]:9603", "[::]:8848", "[::]:9848"] {
+        assert!(settings.contains(address), "{settings}");
+    }
+    assert!(large.access.is_open(rollcall::config::Port::Nacos));
+    assert_eq!(full.session.connections_max, 2_000_000);
 }
 
 #[test]

@@ -146,3 +146,36 @@ fn commands_accept_the_file_of_a_secured_unit() {
     let refused = run(1000, "status").expect_err("another user has no credentials");
     assert!(refused.contains("Permission denied"), "{refused}");
 }
+
+#[test]
+fn the_data_moves_to_another_disk_as_documented() {
+    let steps = Step::all_of(include_str!("../../docs/operations/installing.md"));
+    let step = steps.iter().find(|it| it.script.contains("ReadWritePaths"));
+    let host = SystemdHost::boot();
+    host.systemctl("start rollcall").expect("it starts");
+    let root_secret = |directory| std::fs::read(host.path(directory).join("access.root")).ok();
+    let before = root_secret("/var/lib/private/rollcall");
+    assert!(before.is_some());
+
+    host.write(
+        "/etc/rollcall/environment",
+        "ROLLCALL_CONFIG=/etc/rollcall/rollcall.toml\n",
+    );
+    host.shell("echo \"node.data_dir = '/mnt/fast/rollcall'\" > /etc/rollcall/rollcall.toml")
+        .expect("writable");
+    host.systemctl("restart rollcall")
+        .expect("it starts where its data is");
+    let is_ignored = || {
+        http::get(META, "/api/cluster")
+            .body
+            .contains("/mnt/fast/rollcall is ignored")
+    };
+    assert!(is_ignored());
+
+    host.shell(step.expect("the page has it").script)
+        .expect("the steps work");
+
+    assert!(!is_ignored());
+    assert_eq!(root_secret("/mnt/fast/rollcall"), before);
+    assert_eq!(root_secret("/var/lib/private/rollcall"), None);
+}

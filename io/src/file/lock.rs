@@ -40,7 +40,7 @@ pub enum LockError {
     },
     /// The directory cannot be created or locked.
     #[error(
-        "data directory {path} cannot be used: {reason}; make it writable for this user or choose another --data-dir"
+        "data directory {path} cannot be used: {reason}; make it writable for this user (under systemd, with ReadWritePaths= too) or choose another --data-dir"
     )]
     Unusable {
         /// The directory.

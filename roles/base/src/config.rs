@@ -16,6 +16,7 @@ mod centers;
 mod cluster;
 mod compatibility;
 mod data;
+mod data_dir;
 mod dns;
 mod error;
 mod listen;
@@ -26,6 +27,7 @@ mod misspelled;
 mod nacos;
 mod network_list;
 mod node;
+mod overrides;
 mod peer_list;
 pub mod redaction;
 mod secret;
@@ -86,6 +88,10 @@ pub struct Config {
     /// Warnings about how the settings were given, such as a misspelled variable.
     #[serde(skip)]
     pub input_warnings: Vec<String>,
+    /// A line for each key of the file that a variable or flag overrides. That may be intended, so
+    /// these are not among the [`Self::warnings`] that the console keeps showing.
+    #[serde(skip)]
+    pub overridden_keys: Vec<String>,
 }
 
 impl Config {
@@ -160,6 +166,7 @@ impl Config {
             log: LogConfig::read(settings),
             displaced: Vec::new(),
             input_warnings: Vec::new(),
+            overridden_keys: settings.overrides.describe(),
         }
     }
 

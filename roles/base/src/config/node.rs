@@ -12,6 +12,7 @@ use rollcall_core::model::names::{DEFAULT_DATA_CENTER, DEFAULT_ZONE};
 use serde::{Serialize, Serializer};
 
 use super::advertise::Advertise;
+use super::data_dir;
 use super::settings::RawSettings;
 
 /// The keys of `[node]`.
@@ -53,6 +54,8 @@ impl NodeConfig {
         let must = "must be a list of session, data and meta, or auto";
         let RolesSetting(roles) =
             settings.parsed("node", "roles", RolesSetting(Some(Roles::ALL)), must);
+        let directory =
+            settings.parsed_if_set::<NonEmptyPath>("node", "data_dir", "must be a path");
         let node = Self {
             cores: settings.parsed("node", "cores", Cores::All, "must be \"all\" or a number from 1 to 256"),
             runtime: settings.parsed("node", "runtime", RuntimeSetting::Auto, "must be auto, io_uring or epoll"),
@@ -71,7 +74,7 @@ impl NodeConfig {
                 .map(|name| name.0),
             roles: roles.unwrap_or(Roles::ALL),
             has_auto_roles: roles.is_none(),
-            data_dir: settings.parsed::<NonEmptyPath>("node", "data_dir", NonEmptyPath("rollcall.data".into()), "must be a path").0,
+            data_dir: data_dir::choose(settings, directory.map(|it| it.0)),
         };
         if node.runtime == RuntimeSetting::Epoll && node.transport == TransportSetting::Ring {
             let conflict = "[node] transport = ring needs io_uring, but [node] runtime = epoll: set one of them to auto";

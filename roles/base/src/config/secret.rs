@@ -52,9 +52,17 @@ fn source(
                     "[{section}] {key} and {file_key} are both set: remove one of the two"
                 ));
             }
+            settings
+                .overrides
+                .on_effective_value(section, key, &by_file, None);
             Some(Source::File(by_file, path))
         }
-        (Some((origin, value)), _) => Some(Source::Value(origin, value)),
+        (Some((origin, value)), _) => {
+            settings
+                .overrides
+                .on_effective_value(section, file_key, &origin, None);
+            Some(Source::Value(origin, value))
+        }
         (None, file) => file.map(|(origin, path)| Source::File(origin, path)),
     }
 }

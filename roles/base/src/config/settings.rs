@@ -16,7 +16,8 @@ use std::time::Duration;
 use rollcall_core::encoding::saved_text;
 
 use super::error::{ConfigError, ConfigErrors, SettingOrigin, environment_variable};
-use super::{misspelled, units};
+use super::overrides::Overrides;
+use super::{data_dir, misspelled, units};
 
 /// The prefix of environment variables that are settings: `ROLLCALL__SECTION__KEY`.
 pub(super) const ENVIRONMENT_PREFIX: &str = "ROLLCALL__";
@@ -41,6 +42,9 @@ pub struct FlagValue {
 #[derive(Debug, Default)]
 pub struct RawSettings {
     values: BTreeMap<(String, String), RawSetting>,
+    pub(super) overrides: Overrides,
+    /// The value of [`data_dir::DEFAULT_VARIABLE`].
+    pub(super) default_data_dir: Option<PathBuf>,
     sections: BTreeMap<String, SettingOrigin>,
     keys: BTreeSet<(&'static str, &'static str)>,
     /// The keys that were read and had a value.
@@ -117,6 +121,10 @@ impl RawSettings {
     /// Adds the variables that begin with `ROLLCALL__`.
     pub fn add_environment(&mut self, variables: impl IntoIterator<Item = (String, String)>) {
         for (variable, value) in variables {
+            if variable == data_dir::DEFAULT_VARIABLE {
+                self.default_data_dir = (!value.is_empty()).then(|| value.into());
+                continue;
+            }
             let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX) else {
                 let suspect = misspelled::suspect(&variable, &value);
                 self.suspects.extend(suspect.map(|name| (variable, name)));
@@ -148,6 +156,8 @@ impl RawSettings {
 
     fn add_section(&mut self, file: &str, section: String, keys: toml::Table) {
         for (key, value) in keys {
+            self.overrides
+                .on_file_value(file, &section, &key, value_text(&value));
             self.insert(
                 SettingOrigin::file(file, &section, &key),
                 &section,
@@ -341,6 +351,8 @@ impl RawSettings {
             let plain = self.plain_value(variable, &setting.value, (section, key));
             setting.value = plain.unwrap_or(setting.value);
         }
+        self.overrides
+            .on_effective_value(section, key, &setting.origin, Some(&setting.value));
         Some(setting)
     }
 
