@@ -14,7 +14,7 @@ use rollcall_tests::{Network, eventually, http};
 use tempfile::TempDir;
 
 const README: &str = include_str!("../../README.md");
-const CURL_AND_DNS: &str = include_str!("../../docs/getting-started/curl-and-dns.md");
+const CURL: &str = include_str!("../../docs/getting-started/curl.md");
 const DNS: &str = include_str!("../../docs/getting-started/dns.md");
 const SHELL: &str = include_str!("../../docs/getting-started/shell.md");
 const RUST: &str = include_str!("../../docs/getting-started/rust.md");
@@ -243,10 +243,10 @@ fn the_readme_works_as_written() {
 }
 
 #[test]
-fn the_curl_and_dns_page_works_as_written() {
+fn the_curl_page_works_as_written() {
     let mut reader = Reader::with_node();
 
-    for step in Step::all_of(CURL_AND_DNS) {
+    for step in Step::all_of(CURL) {
         reader.follow(&step);
     }
 
