@@ -1,5 +1,6 @@
 //! Checks the Markdown pages of the repository: links, anchors, images and paths resolve, every page under `docs/` can
-//! be reached from the README, the README stays short, and the overview's path of a publish matches the code.
+//! be reached from the README, the README stays short, the manual describes one release, and the overview's path of
+//! a publish matches the code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,6 +12,11 @@ const OVERVIEW: &str = "docs/architecture/overview.md";
 const PUBLISH_HEADING: &str = "## The path of a publish";
 /// The most files that the table under that heading may name.
 const PUBLISH_FILES_MAX: usize = 12;
+/// The only pages that may speak of other releases.
+const RELEASE_PAGES: [&str; 2] = [
+    "docs/operations/upgrades.md",
+    "docs/architecture/formats.md",
+];
 /// Folders that build tools and running nodes create. They are not part of the repository.
 const GENERATED: [&str; 6] = [
     "target",
@@ -297,6 +303,33 @@ fn defines_method(source: &str, type_name: &str, function: &str) -> bool {
     })
 }
 
+/// The phrases that refer to another release of Rollcall. "Earlier version" alone is none, because lists and config
+/// entries have versions too.
+fn release_remarks(markdown: &str) -> Vec<String> {
+    let text = markdown.to_lowercase();
+    let words: Vec<_> = text
+        .split_whitespace()
+        .map(|word| word.trim_matches(|c: char| !c.is_alphanumeric()))
+        .collect();
+    let is_past = |word: &str| matches!(word, "earlier" | "older" | "previous" | "old");
+    let is_number = |word: &str| word.starts_with("0.");
+    let is_remark = |words: &&[&str]| match **words {
+        [_, age, "release" | "releases" | "build" | "builds"] => is_past(age),
+        [_, "older" | "upgraded", "node" | "nodes" | "registry"]
+        | ["a", "release" | "version", "with" | "without"]
+        | ["run" | "runs", "an", "earlier" | "older"] => true,
+        [number, "or", "later" | "earlier"] | [_, "before" | "since" | "rollcall", number] => {
+            is_number(number)
+        }
+        _ => false,
+    };
+    words
+        .windows(3)
+        .filter(is_remark)
+        .map(|words| words.join(" "))
+        .collect()
+}
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
@@ -322,6 +355,35 @@ fn every_repository_path_in_backticks_exists() {
 #[test]
 fn every_page_under_docs_is_reachable_from_the_readme() {
     assert_no_faults(&Manual::read().unreachable_pages());
+}
+
+#[test]
+fn only_the_pages_on_upgrades_and_formats_speak_of_other_releases() {
+    let mut faults = Vec::new();
+    for path in Manual::read().pages.keys() {
+        if (path == README || path.starts_with("docs/")) && !RELEASE_PAGES.contains(&path.as_str())
+        {
+            let remarks = release_remarks(&read(path));
+            faults.extend(remarks.iter().map(|it| format!("{path}: {it}")));
+        }
+    }
+
+    assert_no_faults(&faults);
+}
+
+#[test]
+fn remarks_on_releases_are_told_apart_from_other_versions() {
+    for (text, count) in [
+        ("Nor does one that an earlier\nrelease stored.", 1),
+        ("An upgraded registry has nodes before 0.5.", 2),
+        ("It needs 0.5.0 or later, not a version without it.", 2),
+        (
+            "It keeps earlier versions, and needs Linux 6.1 or later.",
+            0,
+        ),
+    ] {
+        assert_eq!(release_remarks(text).len(), count, "{text}");
+    }
 }
 
 #[test]

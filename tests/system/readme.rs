@@ -14,6 +14,7 @@ use rollcall_tests::{Network, eventually, http};
 use tempfile::TempDir;
 
 const README: &str = include_str!("../../README.md");
+const CHINESE: &str = include_str!("../../docs/README.zh-CN.md");
 const CURL: &str = include_str!("../../docs/getting-started/curl.md");
 const DNS: &str = include_str!("../../docs/getting-started/dns.md");
 const SHELL: &str = include_str!("../../docs/getting-started/shell.md");
@@ -139,8 +140,12 @@ impl Reader {
 
     /// A reader who has started a node with the README's command.
     fn with_node() -> Self {
+        Self::with_node_from(&Step::starting_with(README, "cargo run --release"))
+    }
+
+    fn with_node_from(start: &Step) -> Self {
         let mut reader = Self::new();
-        reader.follow(&Step::starting_with(README, "cargo run --release"));
+        reader.follow(start);
         eventually("the node is ready", || {
             let node = NODE.parse().expect("an address");
             TcpStream::connect(node).is_ok() && http::get(node, "/readyz").status == 200
@@ -240,6 +245,20 @@ fn the_readme_works_as_written() {
     drop(reader);
 
     Reader::new().follow(&Step::starting_with(README, "cargo run --profile quick"));
+}
+
+#[test]
+fn the_chinese_quick_start_works_as_written() {
+    // `tests/compat/nacos/migration/guides.rs` runs the commands below this heading.
+    let (quick_start, _) = CHINESE.split_once("## 从 Nacos 迁移").expect("the heading");
+    let steps = Step::all_of(quick_start);
+    let mut reader = Reader::with_node_from(&steps[0]);
+
+    for step in &steps[1..] {
+        reader.follow(step);
+    }
+
+    assert!(providers_of_echo().contains("10.0.0.7:12200"));
 }
 
 #[test]

@@ -606,6 +606,6 @@ pub enum MovesAction {
 pub enum TimeScale {
     /// Unix time in milliseconds, as in Nacos
     Milliseconds,
-    /// The much higher values of earlier releases
+    /// Much higher values, after which a running client ignores the lists of Nacos
     Legacy,
 }

@@ -1,8 +1,9 @@
 //! `rollcall import-nacos`, and running clients that move from Nacos to a cluster.
 
+mod guides;
 mod stand_in;
 
-use std::process::Child;
+use std::process::{Child, Command};
 use std::time::Duration;
 
 use rollcall_tests::access::{Key, run_access_ok};
@@ -27,14 +28,16 @@ struct Follower(Child, NamedTempFile);
 
 impl Follower {
     fn start(command: Cli, grace: &str, until: &str) -> Self {
+        Self::spawn(
+            command.args(["--follow", "--grace", grace]).command(),
+            until,
+        )
+    }
+
+    fn spawn(mut command: Command, until: &str) -> Self {
         let log = NamedTempFile::new().expect("a temporary file");
         let file = || log.as_file().try_clone().expect("another descriptor");
-        let child = command
-            .args(["--follow", "--grace", grace])
-            .command()
-            .stdout(file())
-            .stderr(file())
-            .spawn();
+        let child = command.stdout(file()).stderr(file()).spawn();
         let follower = Self(child.expect("the command starts"), log);
         eventually(until, || follower.log().contains(until));
         follower

@@ -270,9 +270,8 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall last-ref-time",
-        details: "A Nacos client ignores a list whose `lastRefTime` is lower than the last one that it saw. A registry that was\n\
-                  upgraded from a release with the legacy scale therefore keeps that scale. Switch to `milliseconds` after all\n\
-                  nodes are upgraded, and then restart the running Nacos clients.",
+        details: "A Nacos client ignores a list whose `lastRefTime` is lower than the last one that it saw. `legacy` values are\n\
+                  higher, so restart the running Nacos clients after you switch to `milliseconds`.",
         examples: &[
             "rollcall last-ref-time",
             "rollcall last-ref-time milliseconds",
