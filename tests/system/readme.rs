@@ -130,7 +130,6 @@ impl Reader {
     fn new() -> Self {
         let directory = TempDir::new().expect("a temporary directory");
         symlink(binary(), directory.path().join("rollcall")).expect("a symlink");
-        symlink(example("echo"), directory.path().join("example-echo")).expect("a symlink");
         Self {
             running: Vec::new(),
             directory,
@@ -298,8 +297,11 @@ fn the_shell_page_works_as_written() {
 #[test]
 fn the_echo_example_of_the_rust_page_works_as_written() {
     let echo = Step::starting_with(RUST, "cargo run -p rollcall-client --example echo");
+    let program = example("echo");
+    let mut reader = Reader::with_node();
+    symlink(program, reader.directory.path().join("example-echo")).expect("a symlink");
 
-    Reader::with_node().follow(&echo);
+    reader.follow(&echo);
 }
 
 #[test]

@@ -28,8 +28,8 @@ fn shell(script: &str, directory: &Path, node: &Rollcall) -> Command {
     command
 }
 
-/// Runs every `sh` block, and returns the node that has taken over.
-fn follow(guide: &str) -> Rollcall {
+/// Runs every `sh` block. Returns the node that has taken over, and the reader's directory.
+fn follow(guide: &str) -> (Rollcall, TempDir) {
     let (nacos, node) = (StandIn::start(), crate::nacos::node(1));
     for change in [
         "cs/configs?tenant=prod&group=DEFAULT_GROUP&dataId=app&content=copied",
@@ -67,9 +67,7 @@ fn follow(guide: &str) -> Rollcall {
     assert_eq!(tokens.json()["accepted"], true, "{tokens:?}");
     let switches = http::get(nacos.node.nacos(), "/nacos/v1/ns/operator/switches");
     assert_eq!(switches.json()["pushEnabled"], false, "{switches:?}");
-    let export = fs::read(here.join("prod.zip")).expect("the export");
-    assert!(String::from_utf8_lossy(&export).contains("DEFAULT_GROUP/app"));
-    node
+    (node, directory)
 }
 
 #[test]
@@ -82,8 +80,11 @@ fn the_chinese_guide_works_as_written() {
     // `tests/system/readme.rs` runs the commands above this heading.
     let (_, guide) = CHINESE.split_once("## 从 Nacos 迁移").expect("the heading");
 
-    let keys = run_access_ok(&follow(guide), &["list"]);
+    let (node, directory) = follow(guide);
 
+    let export = fs::read(directory.path().join("prod.zip")).expect("the export");
+    assert!(String::from_utf8_lossy(&export).contains("DEFAULT_GROUP/app"));
+    let keys = run_access_ok(&node, &["list"]);
     assert!(
         keys.contains("shop") && !keys.contains("nacos-import"),
         "{keys}"
