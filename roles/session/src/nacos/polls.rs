@@ -155,7 +155,10 @@ impl Nacos {
             return Ok(id);
         }
         let socket = (peer.port() != 0).then(|| ConnectedUdpSocket::connect(local.ip(), peer));
-        let Ok(socket) = socket.transpose() else {
+        let socket = socket.transpose().inspect_err(|error| {
+            tracing::debug!(target: "rollcall::nacos", %peer, %error, "cannot push over UDP");
+        });
+        let Ok(socket) = socket else {
             // There may be no route to a client behind a proxy. It still gets lists by polling.
             return self.poller(SocketAddr::new(peer.ip(), 0), local);
         };

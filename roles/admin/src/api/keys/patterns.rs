@@ -32,7 +32,14 @@ pub(super) fn parse(
             (true, false) if stored.contains(&pattern) && !stored.contains(&spelled) => warnings.push(format!(
                 "the stored pattern {pattern} does not cover the default namespace; to cover it, add {spelled}"
             )),
-            (true, false) => patterns.push(spelled),
+            (true, false) => {
+                if pattern.namespace().is_some_and(|it| it.contains('*')) {
+                    warnings.push(format!(
+                        "the pattern {pattern} also covers the default namespace, whose name is {DEFAULT_NAMESPACE}"
+                    ));
+                }
+                patterns.push(spelled);
+            }
             (false, true) => warnings.push(format!(
                 "the pattern {pattern} also covers services of the default namespace, whose instance id is {default}"
             )),
@@ -71,6 +78,22 @@ mod tests {
                     .any(|it| it.covers_names(["a", default, "G"]));
                 assert_eq!(is_covered, expected, "{text} in {default}");
             }
+        }
+    }
+
+    #[test]
+    fn a_partial_wildcard_that_covers_the_default_namespace_gets_a_warning() {
+        for (text, warning_count) in [
+            ("*#@#p*", 1),
+            ("*#@#pr*", 0),
+            ("*#@#*", 0),
+            ("*#@#public", 0),
+        ] {
+            let mut warnings = Vec::new();
+
+            parse(text, Permission::Publish, None, &mut warnings);
+
+            assert_eq!(warnings.len(), warning_count, "{text}");
         }
     }
 
