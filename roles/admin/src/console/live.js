@@ -70,7 +70,7 @@ function update(next) {
   }
   // The verdict is never paused.
   const [shown, current] = [live, next].map(part => part.querySelector('.health'));
-  if (current && shown?.className !== current.className) {
+  if (current && shown?.outerHTML !== current.outerHTML) {
     shown?.remove();
     live.prepend(current);
   }
