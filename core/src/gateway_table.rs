@@ -61,8 +61,9 @@ pub trait GatewayHost {
     type Permit;
 
     /// Admits a client that has no socket of its own, or says which limit is reached.
-    /// Without an address, only the limit of the node applies.
-    fn admit(&self, address: Option<IpAddr>) -> Result<Self::Permit, String>;
+    /// Without an address, only the limit of the node applies. A client that `holds_file` keeps
+    /// an HTTP connection or a UDP socket open.
+    fn admit(&self, address: Option<IpAddr>, holds_file: bool) -> Result<Self::Permit, String>;
     /// Whether a connection can take another response that has a list.
     fn has_room_for_response(&self, connection: ConnectId) -> bool;
     /// Whether it can take another push. If not, [`GatewayTable::on_writable`] must follow.
@@ -167,7 +168,12 @@ impl<H: GatewayHost> GatewayTable<H> {
         (peer, local): (SocketAddr, SocketAddr),
         address: Option<IpAddr>,
     ) -> Result<ConnectId, Refusal> {
-        let permit = self.host.admit(address);
+        let holds_file = match kind {
+            ClientKind::Grpc | ClientKind::Watch => true,
+            ClientKind::Poller => peer.port() != 0,
+            ClientKind::Cache | ClientKind::Lease(_) | ClientKind::Stored => false,
+        };
+        let permit = self.host.admit(address, holds_file);
         let permit = permit.map_err(|reason| Refusal::new(RefusalKind::Busy, reason))?;
         Ok(self
             .connections

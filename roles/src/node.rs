@@ -456,6 +456,7 @@ fn connection_limits(config: &Config) -> ConnectionLimits {
     let session = &config.session;
     ConnectionLimits {
         connections: session.connections_max as usize,
+        sockets: session.sockets_max as usize,
         per_address: session.connections_per_ip_max as usize,
         per_app: session.connections_per_app_max as usize,
         overrides: session.connections_max_of.0.clone(),

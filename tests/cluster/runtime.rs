@@ -32,10 +32,10 @@ fn fallback_reason(node: &Rollcall) -> String {
     warnings[0].to_string()
 }
 
-/// A command that runs `node` with a limit of locked memory.
-fn with_locked_kib(kib: u32, node: &Command) -> Command {
+/// A command that runs `node` with a limit, given as the arguments of `ulimit`.
+fn with_ulimit(limit: &str, node: &Command) -> Command {
     let mut limited = Command::new("sh");
-    limited.args(["-c", &format!(r#"ulimit -l {kib} && exec "$0" "$@""#)]);
+    limited.args(["-c", &format!(r#"ulimit {limit} && exec "$0" "$@""#)]);
     limited.arg(node.get_program()).args(node.get_args());
     limited.envs(node.get_envs().filter_map(|(key, it)| Some((key, it?))));
     limited
@@ -132,7 +132,7 @@ fn too_little_locked_memory_leads_to_epoll() {
     let manager = UnixDatagram::bind_addr(&address).expect("an abstract socket");
     let addresses = Addresses::free();
     let options = Options::cores(2).variable("NOTIFY_SOCKET", format!("@{name}"));
-    let mut command = with_locked_kib(64, &options.command(&addresses, data_dir.path()));
+    let mut command = with_ulimit("-l 64", &options.command(&addresses, data_dir.path()));
     let mut node = command.spawn().expect("a process");
 
     let is_ready = receives_ready(&manager);
@@ -140,6 +140,31 @@ fn too_little_locked_memory_leads_to_epoll() {
 
     node.kill().and_then(|()| node.wait()).expect("our child");
     assert!(metrics.is_some_and(|it| it.contains(ON_EPOLL)));
+}
+
+#[test]
+fn http_instances_do_not_use_up_the_limit_of_open_files() {
+    const COUNT: usize = 1_100;
+    cpu::claim();
+    let data_dir = tempfile::tempdir().expect("a temporary folder");
+    let name = format!("rollcall-test-{}", data_dir.path().display());
+    let address = SocketAddr::from_abstract_name(&name).expect("a short name");
+    let manager = UnixDatagram::bind_addr(&address).expect("an abstract socket");
+    let addresses = Addresses::free();
+    let options = Options::cores(1).variable("NOTIFY_SOCKET", format!("@{name}"));
+    let mut command = with_ulimit("-n 1024", &options.command(&addresses, data_dir.path()));
+    let mut node = command.spawn().expect("a process");
+    let is_accepted = |number: &usize| {
+        let path = format!("/v1/services/s{number}/a.invalid:{number}?ttl=300");
+        let request =
+            format!("PUT {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+        http::try_exchange(addresses.session, &request).is_some_and(|it| it.status == 200)
+    };
+
+    let accepted = receives_ready(&manager).then(|| (1..=COUNT).take_while(is_accepted).count());
+
+    node.kill().and_then(|()| node.wait()).expect("our child");
+    assert_eq!(accepted, Some(COUNT));
 }
 
 #[test]

@@ -28,7 +28,7 @@ impl GatewayHost for Host {
     type Call = &'static str;
     type Permit = ();
 
-    fn admit(&self, _: Option<IpAddr>) -> Result<(), String> {
+    fn admit(&self, _: Option<IpAddr>, _: bool) -> Result<(), String> {
         Ok(())
     }
 

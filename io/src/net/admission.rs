@@ -18,6 +18,8 @@ use rollcall_core::support::networks::Networks;
 pub struct ConnectionLimits {
     /// For the whole process.
     pub connections: usize,
+    /// For those of the process that keep a file open.
+    pub sockets: usize,
     /// Per address. The sockets of loopback and of trusted proxies are exempt.
     pub per_address: usize,
     /// Per application, for clients that name theirs when they connect.
@@ -33,6 +35,7 @@ pub struct ConnectionLimits {
 pub struct Admission {
     limits: ConnectionLimits,
     connections: AtomicUsize,
+    sockets: AtomicUsize,
     /// Counts of the addresses and applications that have a limit. At most three entries per
     /// connection.
     counted: Mutex<HashMap<LimitKey, usize>>,
@@ -98,6 +101,7 @@ impl Admission {
         Arc::new(Self {
             limits,
             connections: AtomicUsize::new(0),
+            sockets: AtomicUsize::new(0),
             counted: Mutex::default(),
         })
     }
@@ -121,23 +125,27 @@ impl Admission {
     }
 
     pub(crate) fn enter(&self, address: IpAddr) -> Result<(), AdmissionError> {
-        let before = self.connections.fetch_add(1, Ordering::Relaxed);
-        let limit = self.limits.connections;
-        let result = if limit > 0 && before >= limit {
-            Err(AdmissionError::Connections { limit })
-        } else if self.is_exempt(address) {
-            Ok(())
-        } else {
-            self.count(&LimitKey::Address(AddressKey::exact(address)))
-        };
-        if result.is_err() {
-            self.connections.fetch_sub(1, Ordering::Relaxed);
+        take(&self.sockets, self.limits.sockets)?;
+        self.enter_without_socket(address)
+            .inspect_err(|_| give_back(&self.sockets))
+    }
+
+    fn enter_without_socket(&self, address: IpAddr) -> Result<(), AdmissionError> {
+        take(&self.connections, self.limits.connections)?;
+        if self.is_exempt(address) {
+            return Ok(());
         }
-        result
+        self.count(&LimitKey::Address(AddressKey::exact(address)))
+            .inspect_err(|_| give_back(&self.connections))
     }
 
     pub(crate) fn leave(&self, address: IpAddr) {
-        self.connections.fetch_sub(1, Ordering::Relaxed);
+        give_back(&self.sockets);
+        self.leave_without_socket(address);
+    }
+
+    fn leave_without_socket(&self, address: IpAddr) {
+        give_back(&self.connections);
         if !self.is_exempt(address) {
             self.forget(&LimitKey::Address(AddressKey::exact(address)));
         }
@@ -216,6 +224,19 @@ impl Admission {
     }
 }
 
+fn take(count: &AtomicUsize, limit: usize) -> Result<(), AdmissionError> {
+    let before = count.fetch_add(1, Ordering::Relaxed);
+    if limit > 0 && before >= limit {
+        give_back(count);
+        return Err(AdmissionError::Connections { limit });
+    }
+    Ok(())
+}
+
+fn give_back(count: &AtomicUsize) {
+    count.fetch_sub(1, Ordering::Relaxed);
+}
+
 /// Counts one connection toward the limit of one [`LimitKey`] until dropped.
 #[derive(Debug)]
 pub struct AppPermit {
@@ -234,20 +255,41 @@ impl Drop for AppPermit {
 pub struct ConnectionPermit {
     admission: Arc<Admission>,
     address: IpAddr,
+    holds_file: bool,
 }
 
 impl ConnectionPermit {
     /// Counts a connection from `address`, or refuses it.
     pub fn acquire(admission: &Arc<Admission>, address: IpAddr) -> Result<Self, AdmissionError> {
-        admission.enter(address)?;
+        Self::new(admission, address, true)
+    }
+
+    fn new(
+        admission: &Arc<Admission>,
+        address: IpAddr,
+        holds_file: bool,
+    ) -> Result<Self, AdmissionError> {
+        if holds_file {
+            admission.enter(address)?;
+        } else {
+            admission.enter_without_socket(address)?;
+        }
         let admission = Arc::clone(admission);
-        Ok(Self { admission, address })
+        Ok(Self {
+            admission,
+            address,
+            holds_file,
+        })
     }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.admission.leave(self.address);
+        if self.holds_file {
+            self.admission.leave(self.address);
+        } else {
+            self.admission.leave_without_socket(self.address);
+        }
     }
 }
 
@@ -263,14 +305,16 @@ impl ConnectionlessPermit {
     pub fn acquire(
         admission: &Arc<Admission>,
         address: Option<IpAddr>,
+        holds_file: bool,
     ) -> Result<Self, AdmissionError> {
         // The address may be a forwarded one, which must not get an exemption.
         let forwarded = address
             .filter(|&it| !admission.trusted_proxies().is_empty() && admission.is_exempt(it));
         Ok(Self {
-            _connection: ConnectionPermit::acquire(
+            _connection: ConnectionPermit::new(
                 admission,
                 address.unwrap_or(Ipv4Addr::LOCALHOST.into()),
+                holds_file,
             )?,
             _of_address: [
                 forwarded
@@ -319,6 +363,26 @@ mod tests {
     }
 
     #[test]
+    fn only_clients_that_hold_a_file_count_as_sockets() {
+        let admission = Admission::new(ConnectionLimits {
+            connections: 2,
+            sockets: 1,
+            ..ConnectionLimits::default()
+        });
+        let admit = |holds_file| ConnectionlessPermit::acquire(&admission, None, holds_file);
+        let full = |limit| Some(AdmissionError::Connections { limit });
+
+        let leases = [false, false].map(|it| admit(it).expect("room"));
+        assert_eq!(admit(true).err(), full(2));
+        drop(leases);
+        let watcher = admit(true).expect("room");
+        assert_eq!(admission.enter(address(1)).err(), full(1));
+        assert!(admit(false).is_ok());
+        drop(watcher);
+        assert_eq!(admission.enter(address(1)), Ok(()));
+    }
+
+    #[test]
     fn a_trusted_proxy_is_exempt_and_a_forwarded_loopback_address_is_not() {
         let admission = Admission::new(ConnectionLimits {
             per_address: 1,
@@ -335,10 +399,10 @@ mod tests {
             .acquire_forwarded(loopback)
             .expect_err("the limit");
         assert!(refusal.to_string().ends_with("[access] trusted_proxies"));
-        assert!(ConnectionlessPermit::acquire(&admission, Some(loopback)).is_err());
-        assert!(ConnectionlessPermit::acquire(&admission, None).is_ok());
+        assert!(ConnectionlessPermit::acquire(&admission, Some(loopback), false).is_err());
+        assert!(ConnectionlessPermit::acquire(&admission, None, false).is_ok());
         drop(first);
-        assert!(ConnectionlessPermit::acquire(&admission, Some(loopback)).is_ok());
+        assert!(ConnectionlessPermit::acquire(&admission, Some(loopback), false).is_ok());
     }
 
     #[test]

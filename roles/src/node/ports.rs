@@ -163,7 +163,8 @@ fn client_http_capacity(config: &Config, cores: usize) -> HttpCapacity {
     HttpCapacity::from(HttpLimits {
         connections: usual
             .connections
-            .min(config.session.connections_max as usize),
+            .min(config.session.connections_max as usize)
+            .min(config.session.sockets_max as usize),
         partial_bytes: (buffers.partial.peak_bytes / cores)
             .max(limits::HTTP_PARTIAL_BYTES_PER_CORE_MIN),
         unsent_bytes: buffers.unsent.peak_bytes,

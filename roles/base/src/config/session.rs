@@ -29,6 +29,9 @@ pub struct SessionConfig {
     pub idle_close: Duration,
     /// The maximum number of client connections on this node.
     pub connections_max: u32,
+    /// How many client sockets the limit of open files allows, once the host has been checked.
+    #[serde(skip)]
+    pub sockets_max: u32,
     /// The maximum number of connections from one non-loopback address; 0 means no limit.
     pub connections_per_ip_max: u32,
     /// The maximum number of Nacos connections of one application; 0 means no limit.
@@ -80,6 +83,7 @@ impl SessionConfig {
                 1_000..=86_400_000,
             ),
             connections_max: settings.number(section, "connections_max", 100_000, 1..=10_000_000),
+            sockets_max: u32::MAX,
             connections_per_ip_max: settings.number(
                 section,
                 "connections_per_ip_max",

@@ -52,7 +52,7 @@ struct HostResources {
     cores: u64,
 }
 
-/// Checks the host, raises the soft limits to the hard ones, and lowers `connections_max` to what
+/// Checks the host, raises the soft limits to the hard ones, and sets `sockets_max` to what
 /// the descriptors allow.
 pub fn prepare(config: &mut Config) -> Result<(), HostError> {
     raise(Resource::Memlock);
@@ -74,8 +74,8 @@ pub fn prepare(config: &mut Config) -> Result<(), HostError> {
             open_files = host.descriptors,
             "connections limited by open files; raise LimitNOFILE= or ulimit -n"
         );
-        config.session.connections_max = room;
     }
+    config.session.sockets_max = room;
     Ok(())
 }
 

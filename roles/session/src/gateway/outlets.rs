@@ -101,8 +101,9 @@ impl GatewayHost for Outlets {
     type Call = Call;
     type Permit = ConnectionlessPermit;
 
-    fn admit(&self, address: Option<IpAddr>) -> Result<Self::Permit, String> {
-        ConnectionlessPermit::acquire(&self.admission, address).map_err(|it| it.to_string())
+    fn admit(&self, address: Option<IpAddr>, holds_file: bool) -> Result<Self::Permit, String> {
+        ConnectionlessPermit::acquire(&self.admission, address, holds_file)
+            .map_err(|it| it.to_string())
     }
 
     fn has_room_for_response(&self, id: ConnectId) -> bool {

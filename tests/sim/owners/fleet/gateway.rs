@@ -78,7 +78,7 @@ impl GatewayHost for Sockets {
     type Call = u64;
     type Permit = ();
 
-    fn admit(&self, _: Option<IpAddr>) -> Result<(), String> {
+    fn admit(&self, _: Option<IpAddr>, _: bool) -> Result<(), String> {
         Ok(())
     }
 
