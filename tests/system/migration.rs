@@ -144,7 +144,7 @@ fn the_migration_page_works_as_written_with_sofaregistry() {
     shell.run(follow.script);
     let restored = shell.run(copy.script);
 
-    assert_eq!(restored, "Restored 3 settings\n");
+    assert_eq!(restored, "Wrote old.json\nRestored 3 settings\n");
     let (meta, id) = (
         at("10.0.0.1:9615"),
         "watched%23@%23DEFAULT_INSTANCE_ID%23@%23DEFAULT_GROUP",
