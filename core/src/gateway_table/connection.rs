@@ -122,7 +122,7 @@ impl<P> Connections<P> {
             slot: ConnectId::FIRST_GATEWAY_SLOT + slot,
             generation: self.next_generation | grpc_bit,
         };
-        self.next_generation = (self.next_generation + 1) % ConnectId::GRPC_GENERATION_BIT;
+        self.next_generation = (self.next_generation + 1) % ConnectId::SLOW_GENERATION_BIT;
         self.slots.insert(Box::new(Connection {
             id,
             kind,

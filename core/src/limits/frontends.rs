@@ -49,9 +49,11 @@ pub const NACOS_BATCHED_INSTANCES_MAX: usize = super::session::REGISTRATIONS_PER
 /// Maximum number of metadata entries of an instance or a service, as for a Bolt publisher's strings.
 pub const NACOS_METADATA_ENTRIES_MAX: usize = super::codec::BOXES_PER_PUBLISHER_MAX;
 /// Minimum grace period for the instances of a Nacos client whose connection we closed, or whose node
-/// is gone. The Java SDK needs up to 19 s to notice a lost host, and some clients register again only
-/// 30 s after reconnecting.
+/// is gone. The Java SDK needs up to 19 s to notice a lost host, and may then try that host again.
 pub const NACOS_GRACE_MIN: Duration = Duration::from_secs(35);
+/// The same for the Python SDK. It needs up to 16 s to reconnect, and registers again only every 30 s.
+/// In a rolling restart, the first of those attempts can meet the next node that stops.
+pub const NACOS_SLOW_GRACE_MIN: Duration = Duration::from_secs(80);
 /// Maximum number of values that clients store until the settings are upgraded. It leaves room for
 /// operators' values.
 pub const NACOS_PERSISTENT_MAX: usize = 9_000;

@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 
 mod address;
 pub(crate) mod brief;
+mod client_class;
 mod interner;
 mod legacy_scope;
 mod owner;
 mod uuid;
 
 pub use address::CompactAddress;
+pub use client_class::ClientClass;
 pub use interner::Interner;
 pub use legacy_scope::Owner;
 pub use owner::{OwnerTag, RegistrationOwner};
@@ -403,6 +405,20 @@ impl ConnectId {
 
     /// The bit in the generation of a gateway connection that marks a gRPC client.
     pub const GRPC_GENERATION_BIT: u32 = 1 << 31;
+
+    /// The bit in the generation of a gRPC connection that marks [`ClientClass::SlowGrpc`].
+    pub const SLOW_GENERATION_BIT: u32 = 1 << 30;
+
+    /// The class of this connection's client. The id carries it to every node that has its publishers.
+    pub fn client_class(self) -> ClientClass {
+        if !self.is_grpc() {
+            ClientClass::Other
+        } else if self.generation & Self::SLOW_GENERATION_BIT == 0 {
+            ClientClass::Grpc
+        } else {
+            ClientClass::SlowGrpc
+        }
+    }
 
     /// Returns whether this is the connection of a gRPC client.
     pub fn is_grpc(self) -> bool {

@@ -24,6 +24,7 @@ pub mod request;
 pub mod response;
 pub mod rules;
 mod scalar;
+pub mod sdk;
 pub mod service_info;
 pub mod settings;
 pub mod timers;

@@ -41,6 +41,7 @@ use rollcall_core::model::traffic::ClientTraffic;
 use rollcall_core::protocol::nacos::config::response::notification_number;
 use rollcall_core::protocol::nacos::ref_time::TimeScale;
 use rollcall_core::protocol::nacos::request::{NacosRequestError, NacosStreamMessage};
+use rollcall_core::protocol::nacos::sdk::Sdk;
 use rollcall_core::protocol::nacos::{InstanceFilter, NacosService, response};
 use rollcall_core::query::ClientInfo;
 use rollcall_core::stats::Stats;
@@ -294,6 +295,7 @@ impl grpc::GrpcService for Nacos {
                 if !self.admit(connection, &app) {
                     return;
                 }
+                connection.sdk.set(Sdk::parse(&client_version));
                 let mut names = self.gateway.names.borrow_mut();
                 let labels = labels.iter();
                 let labels = labels.map(|(name, value)| (names.intern(name), names.intern(value)));

@@ -10,6 +10,7 @@ use rollcall_core::gateway_table::CallResult;
 use rollcall_core::limits;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::nacos::response::NacosResponse;
+use rollcall_core::protocol::nacos::sdk::Sdk;
 use rollcall_core::protocol::nacos::service_info;
 use rollcall_core::query::ClientInfo;
 use rollcall_io::grpc::GrpcSendQueue;
@@ -29,6 +30,7 @@ pub struct GrpcClient {
     pub(super) has_operator_certificate: Cell<bool>,
     /// The version and labels that it has announced.
     pub(crate) client_info: RefCell<ClientInfo>,
+    pub(crate) sdk: Cell<Sdk>,
     /// Counts it against the limit of its application.
     pub(crate) app_permit: RefCell<Option<AppPermit>>,
 }
@@ -122,6 +124,7 @@ impl Gateway {
                 identity: RefCell::default(),
                 has_operator_certificate: Cell::default(),
                 client_info: RefCell::default(),
+                sdk: Cell::default(),
                 app_permit: RefCell::default(),
             });
             table

@@ -55,9 +55,10 @@ impl Graces {
         if self.is_draining {
             return;
         }
+        let period = self.period.max(connection.client_class().grace_min());
         let ends_at = match connection.is_gateway() {
-            true => now + self.period.max(limits::NACOS_GRACE_MIN),
-            false => now + self.period,
+            true => now + period.max(limits::NACOS_GRACE_MIN),
+            false => now + period,
         };
         let position = self.running.partition_point(|&(at, _)| at <= ends_at);
         self.running.insert(position, (ends_at, connection));
