@@ -7,6 +7,7 @@
 
 pub mod access;
 pub mod addresses;
+mod binaries;
 pub mod browser;
 pub mod bystander;
 pub mod cli;
@@ -34,6 +35,7 @@ pub mod network;
 mod overlay_root;
 pub mod package;
 pub mod preload;
+pub mod previous_release;
 pub mod program;
 pub mod raw;
 pub mod relay;

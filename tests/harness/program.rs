@@ -8,14 +8,14 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use crate::addresses::{NACOS_OFFSET, free_port, is_free};
+pub use crate::binaries::{binary, example};
 use crate::network::Host;
 use crate::raw::RawClient;
 use crate::waiting::{Reported, timeout_report};
@@ -89,6 +89,8 @@ pub struct Options {
     is_on_localhost: bool,
     /// The virtual host to run on, if any.
     host: Option<Host>,
+    /// The server to run instead of the binary under test.
+    binary: Option<PathBuf>,
 }
 
 impl Options {
@@ -100,6 +102,7 @@ impl Options {
             variables: Vec::new(),
             is_on_localhost: false,
             host: None,
+            binary: None,
         }
     }
 
@@ -129,6 +132,12 @@ impl Options {
     /// Runs the node on a virtual host.
     pub fn on_host(mut self, host: &Host) -> Self {
         self.host = Some(host.clone());
+        self
+    }
+
+    /// Runs this server instead of the binary under test.
+    pub fn with_binary(mut self, binary: &Path) -> Self {
+        self.binary = Some(binary.to_owned());
         self
     }
 
@@ -169,9 +178,10 @@ impl Options {
     /// afterwards is refused io_uring.
     pub fn command(&self, addresses: &Addresses, data_dir: &Path) -> Command {
         epoll_tier::prepare_thread();
+        let program = self.binary.as_deref().unwrap_or(binary());
         let mut command = match &self.host {
-            Some(host) => host.command(binary()),
-            None => Command::new(binary()),
+            Some(host) => host.command(program),
+            None => Command::new(program),
         };
         let listen = |address: SocketAddr| match self.is_on_localhost {
             true => format!("localhost:{}", address.port()),
@@ -395,6 +405,12 @@ impl Rollcall {
         self.restart();
     }
 
+    /// Restarts the stopped node with another server, as in an upgrade or a rollback.
+    pub fn restart_with_binary(&mut self, binary: &Path) {
+        self.options.binary = Some(binary.to_owned());
+        self.restart();
+    }
+
     /// The log lines so far.
     pub fn log(&self) -> Vec<String> {
         self.log.lock().expect("no reader panics").clone()
@@ -566,54 +582,6 @@ pub fn freeze(pid: u32) {
             status.is_ok_and(|status| status.contains("(stopped)"))
         })
     });
-}
-
-/// The binary under test: `ROLLCALL_BINARY`, or what cargo builds with the profile of this test.
-pub fn binary() -> &'static Path {
-    static BINARY: OnceLock<PathBuf> = OnceLock::new();
-    BINARY.get_or_init(|| {
-        raise_open_files_limit();
-        let given = std::env::var_os("ROLLCALL_BINARY").map(PathBuf::from);
-        given.unwrap_or_else(|| build().join("rollcall"))
-    })
-}
-
-/// Tests that run at once hold more connections than the usual soft limit of 1,024 allows.
-fn raise_open_files_limit() {
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    setrlimit(Resource::Nofile, limit).expect("a process may raise its soft limit");
-}
-
-/// Builds the examples of the Rust client and returns the path of one.
-pub fn example(name: &str) -> PathBuf {
-    build().join("examples").join(name)
-}
-
-/// Builds the server and the examples, and returns the folder of the profile. With `--workspace` and `--examples`, cargo resolves features as
-/// `cargo test --workspace` does and reuses that build.
-fn build() -> PathBuf {
-    let test = std::env::current_exe().expect("this process has a binary");
-    let profile = test
-        .ancestors()
-        .nth(2)
-        .expect("target/<profile>/deps/<test>");
-    let target = profile.parent().expect("target/<profile>");
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.args(["build", "--quiet", "--workspace"]);
-    command.args(["--bin", "rollcall", "--examples"]);
-    command.arg("--target-dir").arg(target);
-    if profile.file_name().is_some_and(|name| name != "debug") {
-        command
-            .arg("--profile")
-            .arg(profile.file_name().expect("it has a name"));
-    }
-    let status = command
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .status()
-        .expect("cargo runs");
-    assert!(status.success(), "the programs do not build");
-    profile.to_owned()
 }
 
 fn launch(
