@@ -8,6 +8,7 @@
 //! A [`Grant`] is needed to register or subscribe. A [`KeyChange`] ends the grants that it no longer
 //! allows.
 
+pub mod answers;
 pub mod config;
 pub mod dns;
 mod fair_queue;

@@ -31,13 +31,14 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
 use crate::engine::ClientEffect;
-use crate::gateway::{Guard, Refusal, RefusalKind};
+use crate::gateway::{Guard, Refusal, RefusalKind, answers};
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::closing::{CloseReason, SocketEndedBy};
 use crate::model::memory;
 use crate::model::names::{ConnectId, CoreId, Interner, Name};
 use crate::protocol::nacos::Visibility;
+use crate::protocol::nacos::sdk::Sdk;
 use crate::session::Session;
 use crate::session::core_message::Barrier;
 use crate::support::tables::{Seed, SeededMap};
@@ -190,6 +191,31 @@ impl<H: GatewayHost> GatewayTable<H> {
         if let Some(connection) = self.connections.get_mut(id) {
             connection.app = self.names.intern(app);
         }
+    }
+
+    /// Records the SDK of a gRPC client that has registered nothing yet, and returns the id that its
+    /// connection has from here on. An id carries the class of its client, so another class needs
+    /// another connection.
+    pub fn set_sdk(&mut self, id: ConnectId, sdk: Sdk, local: SocketAddr) -> ConnectId {
+        let Some(connection) = self.connections.open_mut(id) else {
+            return id;
+        };
+        connection.sdk = sdk;
+        if !answers::extends_grace(sdk) {
+            return id;
+        }
+        let (peer, name) = (connection.peer, connection.name.clone());
+        self.on_closed(id, SocketEndedBy::Peer);
+        let opened = self.open_grpc(peer, local);
+        if let Some(connection) = self.connections.get_mut(opened) {
+            connection.sdk = sdk;
+            connection.name = name;
+        }
+        self.connections.mark_slow(opened)
+    }
+
+    fn sdk_of(&self, id: ConnectId) -> Sdk {
+        self.connections.get(id).map_or(Sdk::Unknown, |it| it.sdk)
     }
 
     /// Closes a connection, if it is still open. A gRPC connection ends when its socket has.

@@ -128,7 +128,7 @@ impl NacosClients {
     }
 
     fn connect_one(server: SocketAddr) -> (NacosGrpcClient, SocketAddr) {
-        let mut client = NacosGrpcClient::connect(server);
+        let mut client = NacosGrpcClient::connect_with_sdk(server, "Nacos-Java-Client:v2.5.1");
         let response = client.call("HealthCheckRequest", &json!({}));
         assert_eq!(response["success"], true);
         (client, server)

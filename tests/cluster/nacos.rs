@@ -11,6 +11,7 @@ mod raw_grpc;
 mod ref_time;
 mod requests;
 mod round_trips;
+mod sdks;
 mod updates;
 
 use std::cell::Cell;

@@ -45,7 +45,7 @@ pub struct NacosGrpcClient {
     pub token: Option<String>,
     writer: Writer,
     last_stream: u32,
-    responses: Receiver<Json>,
+    responses: Receiver<(String, Json)>,
     pushes: Receiver<Json>,
     resets: Receiver<Json>,
     notifications: Receiver<Json>,
@@ -65,6 +65,14 @@ impl NacosGrpcClient {
         client
     }
 
+    /// Connects and opens the stream of a client that reports this `clientVersion`.
+    pub fn connect_with_sdk(server: SocketAddr, version: &str) -> Self {
+        let client = Self::connect_without_stream(server);
+        client.open_stream();
+        client.set_up_with_sdk("raw", version);
+        client
+    }
+
     /// Opens the stream on which the server sends requests.
     pub fn open_stream(&self) {
         let head = head(PUSH_STREAM, "/BiRequestStream/requestBiStream");
@@ -73,7 +81,11 @@ impl NacosGrpcClient {
 
     /// Introduces the client on its stream.
     pub fn set_up(&self, app: &str) {
-        let setup = json!({"clientVersion": "raw", "labels": {"AppName": app}});
+        self.set_up_with_sdk(app, "raw");
+    }
+
+    fn set_up_with_sdk(&self, app: &str, version: &str) {
+        let setup = json!({"clientVersion": version, "labels": {"AppName": app}});
         let setup = encode("ConnectionSetupRequest", &setup, None);
         self.writer.send(&frame(DATA, 0, PUSH_STREAM, &setup));
     }
@@ -157,6 +169,11 @@ impl NacosGrpcClient {
 
     /// Waits for the response to the call that was started.
     pub fn response(&self) -> Json {
+        self.typed_response().1
+    }
+
+    /// Like [`Self::response`], with the type of the response.
+    pub fn typed_response(&self) -> (String, Json) {
         receive(&self.responses).unwrap_or_default()
     }
 
@@ -230,7 +247,7 @@ impl Drop for NacosGrpcClient {
     }
 }
 
-fn receive(messages: &Receiver<Json>) -> Option<Json> {
+fn receive<T>(messages: &Receiver<T>) -> Option<T> {
     match messages.recv_timeout(WAIT_TIMEOUT) {
         Err(RecvTimeoutError::Timeout) => panic!("the gRPC server is silent"),
         received => received.ok(),
@@ -250,7 +267,7 @@ impl Writer {
 struct Reader {
     socket: TcpStream,
     writer: Writer,
-    responses: Sender<Json>,
+    responses: Sender<(String, Json)>,
     pushes: Sender<Json>,
     resets: Sender<Json>,
     notifications: Sender<Json>,
@@ -274,7 +291,7 @@ impl Reader {
                 DATA => received.entry(stream).or_default().extend(payload),
                 _ => {}
             }
-            while let Some(request) = take_message(received.entry(PUSH_STREAM).or_default()) {
+            while let Some((_, request)) = take_message(received.entry(PUSH_STREAM).or_default()) {
                 self.on_request(request);
             }
             let has_ended = kind == RST_STREAM || kind == HEADERS && flags & END_STREAM != 0;
@@ -355,14 +372,15 @@ pub fn encode(kind: &str, body: &Json, token: Option<&str>) -> Vec<u8> {
     [&[0][..], &length_of(&payload), &payload].concat()
 }
 
-/// Removes the first gRPC message if it is complete, and returns its JSON body.
-fn take_message(bytes: &mut Vec<u8>) -> Option<Json> {
+/// Removes the first gRPC message if it is complete, and returns its type and its JSON body.
+fn take_message(bytes: &mut Vec<u8>) -> Option<(String, Json)> {
     let [_, length @ ..] = *bytes.first_chunk::<5>()?;
     let end = 5 + u32::from_be_bytes(length) as usize;
     let payload = bytes.get(5..end)?;
     let body = serde_json::from_slice(find_field(find_field(payload, 3), 2));
+    let kind = String::from_utf8_lossy(find_field(find_field(payload, 2), 3)).into_owned();
     bytes.drain(..end);
-    Some(body.expect("a JSON body"))
+    Some((kind, body.expect("a JSON body")))
 }
 
 /// The value of a field in a message that has only length-delimited fields.

@@ -83,6 +83,22 @@ fn without_a_repeated_push_a_java_cache_stays_stale() {
 }
 
 #[test]
+fn python_never_returns_if_a_health_check_without_a_stream_gets_301() {
+    drills_find(OmittedRule::HealthCheckNeedsStream, "Python");
+}
+
+#[test]
+fn go_gives_up_its_subscriptions_after_an_error_response() {
+    let is_fit = |it: Scenario| it.has_fleet && owners::is_fit_for_power_losses(it);
+    let seeds = (0..).filter(|&seed| is_fit(Scenario::of(seed))).take(100);
+    let rule = Some(OmittedRule::MissingListIsTyped);
+    assert_found(
+        seeds.filter_map(|seed| owners::run_power_losses(seed, rule).err()),
+        "Go22 cache is wrong",
+    );
+}
+
+#[test]
 fn without_offers_a_lease_is_lost_with_its_home() {
     drills_find(OmittedRule::LeasesOffered, "instance is dropped");
 }

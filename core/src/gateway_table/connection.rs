@@ -11,6 +11,7 @@ use crate::machine::{Instant, Now};
 use crate::model::closing::SocketEndedBy;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId};
 use crate::model::traffic::ClientTraffic;
+use crate::protocol::nacos::sdk::Sdk;
 use crate::session::Event;
 
 use super::polls::PolledSubscriptions;
@@ -71,17 +72,20 @@ pub(super) struct Connection<P> {
     pub(super) peer: SocketAddr,
     pub(super) name: String,
     pub(super) app: Name,
+    pub(super) sdk: Sdk,
     /// Its publishers and subscriptions.
     pub(super) grants: GrantTable,
     /// The numbers of the calls that wait for a list.
     pub(super) calls: BTreeSet<(SubscriptionId, u32)>,
+    /// When a subscription was last answered without its list.
+    pub(super) list_missed_at: Option<Instant>,
     pub(super) repeats: PushRepeats,
     pub(super) polled: PolledSubscriptions,
     pub(super) traffic: ClientTraffic,
     pub(super) active_at: Instant,
     /// When the unanswered liveness probe was sent.
     pub(super) probed_at: Option<Instant>,
-    /// When a client that was redirected to another node is disconnected.
+    /// When a client that was sent to another node is disconnected.
     pub(super) redirect_deadline: Option<Instant>,
     /// It takes no more requests.
     pub(super) is_closing: bool,
@@ -129,6 +133,8 @@ impl<P> Connections<P> {
             peer,
             name: format!("{}_{}_{}", now.wall_ms, peer.ip(), peer.port()),
             app: Name::from(""),
+            sdk: Sdk::Unknown,
+            list_missed_at: None,
             grants: GrantTable::default(),
             calls: BTreeSet::new(),
             repeats: PushRepeats::default(),
@@ -143,6 +149,17 @@ impl<P> Connections<P> {
         }));
         self.queue(id, QueuedEvent::Opened(local));
         id
+    }
+
+    /// Puts the gRPC connection that was just opened into the slow class, and returns its new id.
+    pub(super) fn mark_slow(&mut self, id: ConnectId) -> ConnectId {
+        let generation = id.generation | ConnectId::SLOW_GENERATION_BIT;
+        let slow = ConnectId { generation, ..id };
+        if let Some(connection) = self.get_mut(id) {
+            connection.id = slow;
+            self.schedule(slow);
+        }
+        slow
     }
 
     pub(super) fn get(&self, id: ConnectId) -> Option<&Connection<P>> {

@@ -9,6 +9,7 @@ use crate::gateway::leases::LeaseReply;
 use crate::model::closing::SocketEndedBy;
 use crate::model::names::{ConnectId, CoreId, NodeId, RegisterId};
 use crate::model::version::DatumVersion;
+use crate::protocol::nacos::ref_time;
 
 /// The response to a call.
 pub type CallResult = Result<Reply, Refusal>;
@@ -20,15 +21,25 @@ pub enum Reply {
     Done,
     /// A list in the Nacos format.
     List(Bytes),
+    /// Such a list, to be sent with this `lastRefTime` in place of its own.
+    Redated(Bytes, u64),
     /// The state of a lease.
     Lease(LeaseReply),
 }
 
 impl Reply {
+    /// A list whose `lastRefTime` is changed by a function.
+    pub(super) fn redated(list: Bytes, change: impl FnOnce(u64) -> u64) -> Self {
+        match ref_time::read(&list) {
+            Some(time) => Self::Redated(list, change(time)),
+            None => Self::List(list),
+        }
+    }
+
     /// The list of a call that returns one.
     pub fn into_list(self) -> Bytes {
         match self {
-            Self::List(list) => list,
+            Self::List(list) | Self::Redated(list, _) => list,
             Self::Done | Self::Lease(_) => Bytes::new(),
         }
     }

@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use crate::gateway::{Grant, ListFormat, Refusal, RefusalKind};
+use crate::gateway::{Grant, ListFormat, Refusal, RefusalKind, answers};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
@@ -229,6 +229,7 @@ impl<H: GatewayHost> GatewayTable<H> {
     ) -> bool {
         let numbers = self.calls_of(id, &subscription);
         let (mut is_pushed, mut is_stored) = (numbers.is_empty(), false);
+        let redates = !numbers.is_empty() && answers::redates_lists(self.sdk_of(id));
         for number in numbers {
             let Some(call) = self.lists.calls.get_mut(&number) else {
                 continue;
@@ -237,9 +238,17 @@ impl<H: GatewayHost> GatewayTable<H> {
                 call.skipped = Some(version);
                 continue;
             }
-            is_stored |= call.kind == ListCallKind::Subscribe;
-            is_pushed |= is_stored || matches!(call.kind, ListCallKind::Watch { .. });
-            let result = (!list.is_empty()).then(|| Reply::List(list.clone()));
+            let subscribes = call.kind == ListCallKind::Subscribe;
+            // A push must follow, because the client may have stopped waiting for the response. For an
+            // SDK that warns of equal times, that push comes later and has the higher time.
+            let precedes_push = subscribes && redates && call.call.is_some();
+            is_stored |= subscribes;
+            is_pushed |=
+                subscribes && !precedes_push || matches!(call.kind, ListCallKind::Watch { .. });
+            let result = (!list.is_empty()).then(|| match precedes_push {
+                true => Reply::redated(list.clone(), |time| time.saturating_sub(1)),
+                false => Reply::List(list.clone()),
+            });
             if let Some(ListCall {
                 call: Some(call), ..
             }) = self.end_list_call(number)
@@ -248,10 +257,17 @@ impl<H: GatewayHost> GatewayTable<H> {
                 self.respond(call, result.ok_or_else(too_large));
             }
         }
-        if let Some(connection) = self.connections.get_mut(id).filter(|_| is_pushed) {
-            connection
-                .repeats
-                .on_list(self.now.monotonic, subscription, version, is_stored);
+        if let Some(connection) = self
+            .connections
+            .get_mut(id)
+            .filter(|_| is_pushed || is_stored)
+        {
+            let (now, repeats) = (self.now.monotonic, &mut connection.repeats);
+            if is_pushed {
+                repeats.on_list(now, subscription, version, is_stored);
+            } else {
+                repeats.on_response_without_push(now, subscription, version);
+            }
         }
         is_pushed
     }
@@ -285,8 +301,8 @@ impl<H: GatewayHost> GatewayTable<H> {
             call.checks += 1;
             let waited = limits::LIST_CALL_CHECK_INTERVAL * call.checks;
             if waited >= limits::NACOS_LIST_TIMEOUT {
-                let message = "instance list not available yet; retry";
-                self.fail_list_call(number, Refusal::new(RefusalKind::Unavailable, message));
+                self.answer_without_list(number);
+                self.end_list_call(number);
                 continue;
             }
             if waited >= limits::READ_BARRIER_TIMEOUT {
@@ -300,7 +316,40 @@ impl<H: GatewayHost> GatewayTable<H> {
             // A client that is behind with its pushes gets only first lists.
             self.ask_again(number);
             self.lists.check_later(now, number);
+            if self.follows_missed_list(number) {
+                self.answer_without_list(number);
+            }
         }
+    }
+
+    /// Whether a subscription holds up a client whose previous one has just waited in vain.
+    fn follows_missed_list(&self, number: u32) -> bool {
+        let call = self
+            .lists
+            .calls
+            .get(&number)
+            .filter(|it| it.kind == ListCallKind::Subscribe);
+        call.and_then(|it| self.connections.get(it.connection))
+            .filter(|it| answers::shortens_waits(it.sdk))
+            .and_then(|it| it.list_missed_at)
+            .is_some_and(|at| self.now.monotonic.since(at) < limits::NACOS_LIST_TIMEOUT)
+    }
+
+    /// Refuses a call. Its subscription stays, and the list is pushed when it is known.
+    fn answer_without_list(&mut self, number: u32) {
+        let Some(waiting) = self.lists.calls.get_mut(&number) else {
+            return;
+        };
+        let Some(call) = waiting.call.take() else {
+            return;
+        };
+        if waiting.kind == ListCallKind::Subscribe
+            && let Some(connection) = self.connections.get_mut(waiting.connection)
+        {
+            connection.list_missed_at = Some(self.now.monotonic);
+        }
+        let message = "instance list not available yet; retry";
+        self.respond(call, Err(Refusal::new(RefusalKind::Unavailable, message)));
     }
 
     pub(super) fn fail_list_call(&mut self, number: u32, refusal: Refusal) {

@@ -5,6 +5,8 @@
 //! that they have. Those requests still count, and first requests are served, so a client that
 //! reaches no other node loses nothing.
 
+use std::time::Duration;
+
 use crate::gateway::leases::LeaseEvent;
 use crate::gateway::{Refusal, RefusalKind};
 use crate::limits;
@@ -73,18 +75,20 @@ impl<H: GatewayHost> GatewayTable<H> {
         })
     }
 
-    /// Records that a client was told to use another node. It is disconnected shortly afterwards.
-    pub fn on_redirected(&mut self, id: ConnectId) {
-        match self
-            .connections
-            .get_mut(id)
-            .filter(|it| it.kind == ClientKind::Grpc)
-        {
-            Some(it) => {
-                it.redirect_deadline = Some(self.now.monotonic + limits::NACOS_PROBE_TIMEOUT)
-            }
-            None => self.close(id, SocketEndedBy::Us(CloseReason::Drain)),
+    /// Disconnects a gRPC client that is being sent to another node, unless it leaves within `delay`.
+    pub fn close_after(&mut self, id: ConnectId, delay: Duration) {
+        if let Some(connection) = self.connections.get_mut(id) {
+            connection.redirect_deadline = Some(self.now.monotonic + delay);
         }
+    }
+
+    /// Refuses a request that such a client must repeat at its next node.
+    pub fn refuse_if_sent_away(&self, id: ConnectId) -> Result<(), Refusal> {
+        refuse_if(
+            self.connections
+                .get(id)
+                .is_some_and(|it| it.redirect_deadline.is_some()),
+        )
     }
 
     /// Restarts all idle timers after a stall, during which this core could not read from its clients.

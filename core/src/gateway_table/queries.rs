@@ -4,11 +4,11 @@
 use bytes::Bytes;
 
 use crate::auth::Permission;
-use crate::gateway::{Grant, ListFormat, check_name};
+use crate::gateway::{Grant, ListFormat, answers, check_name};
 use crate::limits;
 use crate::model::names::{ConnectId, Name, RegisterId};
 use crate::model::traffic::ClientTraffic;
-use crate::protocol::nacos::InstanceFilter;
+use crate::protocol::nacos::{InstanceFilter, ref_time};
 use crate::session::core_message::{Barrier, BarrierKind, ListLookup, Projection};
 
 use super::lists::ListCallKind;
@@ -71,7 +71,14 @@ impl<H: GatewayHost> GatewayTable<H> {
             && self.host.has_room_for_response(query.connection)
         {
             self.count_traffic(query.connection, ClientTraffic::sent(list.len()));
-            return self.respond(query.call, Ok(Reply::List(list)));
+            // Only this list is known to follow its owner. One from a subscription may be older
+            // than the client's, and must not overtake it.
+            let reply = if answers::redates_lists(self.sdk_of(query.connection)) {
+                Reply::redated(list, |time| ref_time::refreshed(time, self.now.wall_ms))
+            } else {
+                Reply::List(list)
+            };
+            return self.respond(query.call, Ok(reply));
         }
         self.subscribe_once(number, query);
     }

@@ -23,6 +23,8 @@ struct RecentResponse {
     /// The version that was last sent.
     version: DatumVersion,
     repeat_at: Option<Instant>,
+    /// When the first push is due, if the response was sent without one.
+    push_at: Option<Instant>,
 }
 
 impl PushRepeats {
@@ -34,11 +36,13 @@ impl PushRepeats {
         version: DatumVersion,
         is_response: bool,
     ) {
-        if let Some(recent) = self.0.get_mut(&id)
-            && std::mem::replace(&mut recent.version, version) != version
-        {
-            let may_be_overwritten = now < recent.stored_by;
-            recent.repeat_at = may_be_overwritten.then(|| now + limits::NACOS_PUSH_REPEAT_DELAY);
+        if let Some(recent) = self.0.get_mut(&id) {
+            recent.push_at = None;
+            if std::mem::replace(&mut recent.version, version) != version {
+                let may_be_overwritten = now < recent.stored_by;
+                recent.repeat_at =
+                    may_be_overwritten.then(|| now + limits::NACOS_PUSH_REPEAT_DELAY);
+            }
         }
         if is_response {
             let repeat_at = self.0.get(&id).and_then(|it| it.repeat_at);
@@ -49,8 +53,23 @@ impl PushRepeats {
                     stored_by,
                     version,
                     repeat_at,
+                    push_at: None,
                 },
             );
+        }
+    }
+
+    /// Records a response whose list is pushed a little later.
+    pub(super) fn on_response_without_push(
+        &mut self,
+        now: Instant,
+        id: SubscriptionId,
+        version: DatumVersion,
+    ) {
+        let earlier = self.0.get(&id).and_then(|it| it.push_at);
+        self.on_list(now, id.clone(), version, true);
+        if let Some(recent) = self.0.get_mut(&id) {
+            recent.push_at = earlier.or(Some(now + limits::NACOS_PUSH_REPEAT_DELAY));
         }
     }
 
@@ -58,8 +77,11 @@ impl PushRepeats {
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<SubscriptionId> {
         let mut due = Vec::new();
         self.0.retain(|id, recent| {
-            if recent.repeat_at.is_some_and(|at| at <= now) {
+            let is_repeated = recent.repeat_at.is_some_and(|at| at <= now);
+            if recent.push_at.take_if(|at| *at <= now).is_some() || is_repeated {
                 due.push(id.clone());
+            }
+            if is_repeated {
                 recent.repeat_at = Some(recent.stored_by).filter(|&at| now < at);
             }
             now < recent.stored_by || recent.repeat_at.is_some()

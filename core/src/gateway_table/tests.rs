@@ -1,6 +1,7 @@
 //! Tests of a table with the engine of a single node.
 
 mod pacing;
+mod sdks;
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::gateway::leases::{LeaseEvent, LeaseReply, LeaseRequest};
 use crate::gateway::{Caller, Grant, Protocol};
 use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::model::version::DatumVersion;
-use crate::protocol::nacos::{Instance, InstanceFilter, service_info};
+use crate::protocol::nacos::{Instance, InstanceFilter, ref_time, service_info};
 use crate::session::SessionIdentity;
 use crate::session::core_message::BarrierResult;
 
@@ -46,6 +47,10 @@ struct Node {
     engine: Engine,
     /// Read barriers get no result, as if the owner were down.
     loses_barriers: bool,
+    /// While it is set, pushes collect here, as if their lists were not known.
+    withheld: Option<Vec<ClientEffect>>,
+    /// The `lastRefTime` of each list that was sent.
+    ref_times: Vec<u64>,
 }
 
 fn caller() -> Caller {
@@ -117,6 +122,8 @@ impl Node {
                 NoObserver,
             ),
             loses_barriers: false,
+            withheld: None,
+            ref_times: Vec::new(),
         }
     }
 
@@ -155,7 +162,10 @@ impl Node {
                 }
             }
             for effect in output.clients {
-                self.table.on_effect(effect, self.engine.session());
+                match (&effect, &mut self.withheld) {
+                    (ClientEffect::Push { .. }, Some(withheld)) => withheld.push(effect),
+                    _ => self.table.on_effect(effect, self.engine.session()),
+                }
             }
             while let Some(effect) = self.table.next_effect() {
                 seen.extend(self.perform(effect));
@@ -167,7 +177,12 @@ impl Node {
 
     fn perform(&mut self, effect: GatewayEffect<&str>) -> Option<String> {
         Some(match effect {
+            GatewayEffect::Respond(call, Ok(Reply::Redated(list, time))) => {
+                self.ref_times.push(time);
+                format!("{call} [{}]", hosts(&list))
+            }
             GatewayEffect::Respond(call, Ok(Reply::List(list))) => {
+                self.ref_times.extend(ref_time::read(&list));
                 format!("{call} [{}]", hosts(&list))
             }
             GatewayEffect::Respond(call, Ok(Reply::Lease(LeaseReply::Registered { .. }))) => {
@@ -177,6 +192,7 @@ impl Node {
             GatewayEffect::Respond(call, Err(refusal)) => format!("{call}: {refusal}"),
             GatewayEffect::Push(id, list) => {
                 self.table.acknowledge(id, list.number);
+                self.ref_times.extend(ref_time::read(&list.json));
                 format!("push [{}]", hosts(&list.json))
             }
             GatewayEffect::Probe(_) => "probe".to_owned(),

@@ -32,6 +32,9 @@ pub const GRPC_WINDOW_BYTES: u32 = 64 << 10;
 pub const NACOS_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// A probed Nacos client is considered gone if it does not respond within this time.
 pub const NACOS_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a connection stays open after its last notifications, so that the client handles all of
+/// them before it reconnects.
+pub const NACOS_CLOSE_DELAY: Duration = Duration::from_millis(300);
 /// Interval between checks for silent Nacos connections.
 pub const NACOS_IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of clients' queries, such as scans of every service, that one core has in progress

@@ -8,7 +8,10 @@
 //!
 //! With few clients, chance leaves a visible error. Further rounds correct it, and shed only what
 //! is above the average, so that they cannot overshoot.
+//!
+//! Balancing pauses while the clients of the last round are missing from their target nodes.
 
+mod arrivals;
 mod transfers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +21,8 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{Incarnation, NodeId};
 
+use arrivals::Arrivals;
+pub use arrivals::MovedClients;
 pub use transfers::{Transfers, plan_transfers};
 
 /// The maximum interval between rounds. Rounds that fail to even out the load back off, because
@@ -49,6 +54,9 @@ pub struct ClientBalancer {
     lowest_imbalance: Option<u64>,
     /// How many of those rounds achieved little.
     failed_rounds: u32,
+    /// Where the clients of this node's last round must arrive, until they have.
+    arrivals: Option<Arrivals>,
+    is_paused: bool,
 }
 
 impl ClientBalancer {
@@ -63,12 +71,29 @@ impl ClientBalancer {
             since: None,
             lowest_imbalance: None,
             failed_rounds: 0,
+            arrivals: None,
+            is_paused: false,
         }
     }
 
     /// Returns the underloaded nodes, which should be advertised first. Empty if the load is even.
     pub fn underloaded(&self) -> &BTreeSet<NodeId> {
         &self.underloaded
+    }
+
+    /// Records how many clients the last round has moved.
+    pub fn set_moved(&mut self, moved: MovedClients) {
+        if let Some(arrivals) = &mut self.arrivals {
+            arrivals.moved = moved;
+        }
+    }
+
+    /// The nodes that moved clients have not reached, while balancing is paused for that reason.
+    pub fn unreached(&self) -> Option<&BTreeSet<NodeId>> {
+        self.arrivals
+            .as_ref()
+            .filter(|_| self.is_paused)
+            .map(|it| &it.nodes)
     }
 
     /// Checks the current load. Returns a round if this node should shed clients.
@@ -93,6 +118,15 @@ impl ClientBalancer {
             return None;
         }
         let uneven_for = now.since(*self.since.get_or_insert(now));
+        if uneven_for >= ROUND_DURATION {
+            self.arrivals.take_if(|it| !it.are_missing(loads));
+            self.is_paused = self.arrivals.is_some();
+        }
+        if self.is_paused {
+            // New clients should not try those nodes first either.
+            self.underloaded.clear();
+            return None;
+        }
         let imbalance: u64 = loads.values().map(|it| it.1.abs_diff(average)).sum();
         let lowest = self.lowest_imbalance;
         let has_failed = lowest.is_some_and(|lowest| imbalance > lowest * 3 / 4);
@@ -104,11 +138,17 @@ impl ClientBalancer {
         self.lowest_imbalance = Some(imbalance.min(lowest.unwrap_or(u64::MAX)));
         let is_small = average < SMALL_AVERAGE;
         let spares_newer_than = if is_small { Duration::ZERO } else { uneven_for };
-        self.round(loads, is_small && lowest.is_some(), spares_newer_than)
+        let round = self.round(loads, is_small && lowest.is_some(), spares_newer_than)?;
+        let targets = self.underloaded.iter().chain(round.transfers.keys());
+        let others = targets.copied().filter(|&node| node != self.me);
+        self.arrivals = Some(Arrivals::at(others.collect(), loads));
+        Some(round)
     }
 
     fn reset(&mut self) {
         (self.since, self.lowest_imbalance, self.failed_rounds) = (None, None, 0);
+        self.arrivals = None;
+        self.is_paused = false;
     }
 
     /// The time until the next round.
@@ -334,6 +374,33 @@ mod tests {
         assert!(balance.check(at(150), &uneven).is_some());
         assert_eq!(balance.check(at(150 + 479), &uneven), None);
         assert!(balance.check(at(150 + 480), &uneven).is_some());
+    }
+
+    #[test]
+    fn balancing_pauses_until_clients_reach_the_node_that_they_were_moved_to() {
+        let mut balance = ClientBalancer::new(NodeId(0), DELAY);
+        let uneven = loads_of(&[30, 30, 0]);
+        balance.check(at(0), &uneven);
+        assert!(balance.check(at(30), &uneven).is_some());
+        balance.set_moved(MovedClients {
+            redirected: 10,
+            closed: 0,
+        });
+
+        balance.check(at(35), &uneven);
+        assert_eq!(balance.unreached(), None, "they may still be on their way");
+        for seconds in [50, 150, 1_000_000] {
+            assert_eq!(balance.check(at(seconds), &uneven), None);
+            assert_eq!(balance.unreached(), Some(&BTreeSet::from([NodeId(2)])));
+            assert!(balance.underloaded().is_empty());
+        }
+
+        assert!(
+            balance
+                .check(at(1_000_001), &loads_of(&[30, 30, 3]))
+                .is_some()
+        );
+        assert_eq!(balance.unreached(), None);
     }
 
     /// Runs the balancers of all nodes for a day. Shed clients pick a server at random from the

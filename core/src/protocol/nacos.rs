@@ -10,6 +10,7 @@ pub mod context_path;
 pub mod credentials;
 pub mod datagram;
 mod edit;
+pub mod failure;
 pub mod form;
 pub mod instance;
 pub mod metadata;

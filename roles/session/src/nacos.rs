@@ -15,6 +15,7 @@ mod http;
 mod instance_reads;
 mod instance_writes;
 mod metadata_batches;
+mod moves;
 mod naming;
 mod polls;
 mod readiness;
@@ -47,7 +48,7 @@ use rollcall_core::query::ClientInfo;
 use rollcall_core::stats::Stats;
 use rollcall_io::grpc::{self, GrpcSendQueue, GrpcServer};
 use rollcall_io::http::Http2Connection;
-use rollcall_io::net::{CloseReason, NetOptions, SocketEndedBy, TransportKind};
+use rollcall_io::net::{NetOptions, SocketEndedBy, TransportKind};
 use rollcall_io::tls::PeerCertificate;
 
 use crate::gateway::{Gateway, GrpcClient};
@@ -169,20 +170,6 @@ impl Nacos {
             .traffic_of(&client.outbox)
     }
 
-    /// Asks a client to reconnect to `host:port`. A client that ignores this is disconnected
-    /// shortly afterwards.
-    pub fn redirect(&self, id: ConnectId, to: &str) {
-        let (Some(connection), Some((host, port))) =
-            (self.gateway.grpc_client(id), to.rsplit_once(':'))
-        else {
-            return self
-                .gateway
-                .close(id, SocketEndedBy::Us(CloseReason::Drain));
-        };
-        self.gateway.update(|table| table.on_redirected(id));
-        connection.outbox.send(response::reset(host, port), None);
-    }
-
     /// Sets the peer nodes, for the server list.
     pub fn set_peers(&self, peers: Arc<ClusterTopology>) {
         self.peers.replace(Some(peers));
@@ -277,13 +264,13 @@ impl grpc::GrpcService for Nacos {
 
     fn on_request(self: &Rc<Self>, connection: &Rc<GrpcClient>, call: u32, message: Bytes) {
         self.gateway
-            .update(|table| table.mark_active(connection.id));
+            .update(|table| table.mark_active(connection.id()));
         self.on_call(connection, call, &message);
     }
 
     fn on_stream_message(&self, connection: &GrpcClient, message: &[u8]) {
         self.gateway
-            .update(|table| table.mark_active(connection.id));
+            .update(|table| table.mark_active(connection.id()));
         let decoded = NacosStreamMessage::decode(message);
         match decoded {
             Ok(NacosStreamMessage::Setup {
@@ -292,21 +279,25 @@ impl grpc::GrpcService for Nacos {
                 labels,
                 wants_abilities,
             }) => {
+                let is_first = connection.app_permit.borrow().is_none();
                 if !self.admit(connection, &app) {
                     return;
                 }
-                connection.sdk.set(Sdk::parse(&client_version));
+                if is_first {
+                    self.gateway
+                        .set_sdk(connection.id(), Sdk::parse(&client_version));
+                }
                 let mut names = self.gateway.names.borrow_mut();
                 let labels = labels.iter();
                 let labels = labels.map(|(name, value)| (names.intern(name), names.intern(value)));
                 let client_info = ClientInfo {
                     labels: labels.collect(),
                     client_version: Some(names.intern(&client_version)),
-                    connection: Some(self.gateway.table().name_of(connection.id).into()),
+                    connection: Some(self.gateway.table().name_of(connection.id()).into()),
                 };
                 connection.client_info.replace(client_info);
                 self.gateway
-                    .update_untimed(|table| table.set_app(connection.id, &app));
+                    .update_untimed(|table| table.set_app(connection.id(), &app));
                 if wants_abilities {
                     connection.outbox.send(response::abilities(), None);
                 }
@@ -316,10 +307,10 @@ impl grpc::GrpcService for Nacos {
                 is_accepted,
             }) => {
                 if let Some(number) = notification_number(&request_id).filter(|_| is_accepted) {
-                    self.gateway.on_config_acknowledged(connection.id, number);
+                    self.gateway.on_config_acknowledged(connection.id(), number);
                 } else if let Ok(number) = request_id.parse() {
                     self.gateway.update_untimed(|table| {
-                        table.on_acknowledged(connection.id, number, is_accepted)
+                        table.on_acknowledged(connection.id(), number, is_accepted)
                     });
                 }
             }
@@ -328,7 +319,7 @@ impl grpc::GrpcService for Nacos {
                 if matches!(error, NacosRequestError::InvalidField(_)) {
                     return self.reset(connection, &error.into());
                 }
-                let connection = connection.id;
+                let connection = connection.id();
                 tracing::debug!(target: "rollcall::nacos", %connection, %error, "ignoring an unrecognized message on a Nacos client stream");
             }
         }
@@ -341,18 +332,18 @@ impl grpc::GrpcService for Nacos {
 
     fn sent(&self, connection: &GrpcClient, number: u32) {
         self.gateway
-            .update_untimed(|table| table.on_sent(connection.id, number));
+            .update_untimed(|table| table.on_sent(connection.id(), number));
     }
 
     fn on_writable(&self, connection: &GrpcClient) {
         self.gateway.resume_config_notifications(connection);
         self.gateway
-            .update_untimed(|table| table.on_writable(connection.id));
+            .update_untimed(|table| table.on_writable(connection.id()));
     }
 
     fn closed(&self, connection: &GrpcClient, ended_by: SocketEndedBy) {
-        self.gateway.close_config_listener(connection.id);
+        self.gateway.close_config_listener(connection.id());
         self.gateway
-            .update(|table| table.on_closed(connection.id, ended_by));
+            .update(|table| table.on_closed(connection.id(), ended_by));
     }
 }

@@ -69,7 +69,7 @@ fn a_parameter_that_cannot_be_parsed_is_refused_and_counted() {
 }
 
 #[test]
-fn a_call_without_the_stream_gets_error_301() {
+fn a_call_without_the_stream_gets_an_error_that_makes_every_sdk_reconnect() {
     let node = node(1);
     let mut client = NacosGrpcClient::connect_without_stream(node.nacos_grpc());
     let instance = json!({"ip": "10.0.0.7", "port": 80});
@@ -82,7 +82,7 @@ fn a_call_without_the_stream_gets_error_301() {
     assert_eq!(client.subscribe("shop")["errorCode"], 301);
     assert_eq!(
         client.call("HealthCheckRequest", &json!({}))["errorCode"],
-        301
+        500
     );
 }
 

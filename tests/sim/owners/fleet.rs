@@ -4,10 +4,12 @@
 mod checks;
 mod drills;
 mod gateway;
+mod go;
 mod grpc;
 mod http;
 mod lists;
 mod provider;
+mod python;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -18,6 +20,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::nacos::NacosService;
+use rollcall_core::protocol::nacos::sdk::{Sdk as ReportedSdk, SdkVersion};
 
 use super::nodes::ClusterWorld;
 use super::omissions::OmittedRule;
@@ -38,7 +41,7 @@ const SERVICES: usize = 3;
 const OVERRIDDEN: usize = 0;
 /// This one and the later ones never stop, so that every fault meets instances that must stay.
 const FIRST_STEADY: usize = 6;
-const SDKS: [Sdk; 12] = [
+const SDKS: [Sdk; 14] = [
     Sdk::Java2,
     Sdk::Java2,
     Sdk::Go,
@@ -51,6 +54,8 @@ const SDKS: [Sdk; 12] = [
     Sdk::V1(20),
     Sdk::V1(90),
     Sdk::Persistent,
+    Sdk::Go22,
+    Sdk::Python,
 ];
 
 /// How an application talks to the registry.
@@ -58,14 +63,44 @@ const SDKS: [Sdk; 12] = [
 enum Sdk {
     /// Nacos Java 2.x, over gRPC.
     Java2,
-    /// Nacos Go 2.x, over gRPC.
+    /// Nacos Go 2.3, over gRPC, with its periodic refresh.
     Go,
+    /// Nacos Go 2.2, over gRPC.
+    Go22,
+    /// Nacos Python 2.0 and 3.0, over gRPC.
+    Python,
     /// Nacos Java 1.4, with HTTP heartbeats, polls and UDP pushes.
     Java1,
     /// The `/v1` API, with this TTL in seconds.
     V1(u64),
     /// Not at all: its instance is stored.
     Persistent,
+}
+
+impl Sdk {
+    /// What it names in its setup request.
+    fn reported(self) -> ReportedSdk {
+        match self {
+            Self::Java2 => ReportedSdk::Java(SdkVersion(2, 5)),
+            Self::Go => ReportedSdk::Go(SdkVersion(2, 3)),
+            Self::Go22 => ReportedSdk::Go(SdkVersion(2, 2)),
+            Self::Python => ReportedSdk::Python,
+            Self::Java1 | Self::V1(_) | Self::Persistent => ReportedSdk::Unknown,
+        }
+    }
+
+    fn is_grpc(self) -> bool {
+        self.reported() != ReportedSdk::Unknown
+    }
+
+    fn is_go(self) -> bool {
+        matches!(self, Self::Go | Self::Go22)
+    }
+
+    /// Whether it takes only a list with a higher `lastRefTime`.
+    fn orders_lists(self) -> bool {
+        self.is_go() || self == Self::Python
+    }
 }
 
 /// A core of one run of a node.
@@ -91,8 +126,10 @@ enum CallKind {
     Heartbeat,
     /// Its response is stored in the cache.
     Subscribe,
-    /// Its response is discarded.
+    /// After a reconnect. Java discards its response.
     Resubscribe,
+    /// A query whose response is stored.
+    Refresh,
     Query,
     /// A query right after the write of this revision.
     Verify(u32),
@@ -188,7 +225,7 @@ impl ClusterWorld {
         self.write_settings();
         for (app, sdk) in SDKS.into_iter().enumerate() {
             match sdk {
-                Sdk::Java2 | Sdk::Go => self.run_grpc(app),
+                Sdk::Java2 | Sdk::Go | Sdk::Go22 | Sdk::Python => self.run_grpc(app),
                 Sdk::Java1 | Sdk::V1(_) => self.run_http(app),
                 Sdk::Persistent => {}
             }
@@ -243,7 +280,9 @@ impl ClusterWorld {
                     self.note_success(call);
                 }
                 match SDKS[call.app] {
-                    Sdk::Java2 | Sdk::Go => self.on_grpc_response(call, result.is_ok(), list),
+                    sdk if sdk.is_grpc() => {
+                        self.on_grpc_response(call, result.err().map(|it| it.kind), list)
+                    }
                     _ => self.on_http_response(ticket, call, &result, list),
                 }
             }
@@ -256,7 +295,9 @@ impl ClusterWorld {
                     self.omitted == Some(OmittedRule::PushesRepeated) && one.grpc.is_repeat(&list);
                 if is_open && !is_dropped {
                     self.check_step(app, target, &list);
-                    self.fleet.apps[app].grpc.on_push(&list);
+                    if self.fleet.apps[app].grpc.on_push(&list) {
+                        self.forget_same_millisecond(app, &list);
+                    }
                     self.store_list(app, list);
                 }
             }

@@ -106,6 +106,10 @@ pub(crate) enum OmittedRule {
     HandoverSparesOtherClaims,
     /// A change right after a subscription is pushed only once.
     PushesRepeated,
+    /// A health check without a stream gets code 301.
+    HealthCheckNeedsStream,
+    /// A subscription whose list is not known yet gets `ErrorResponse`.
+    MissingListIsTyped,
     /// No node receives another's offer of a lease.
     LeasesOffered,
     /// A cut-off node accepts heartbeats.

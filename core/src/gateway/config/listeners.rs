@@ -130,6 +130,14 @@ impl ConfigListeners {
         self.listen_count
     }
 
+    /// The entries that a client listens to.
+    pub fn listens_of(&self, id: ListenerId) -> impl Iterator<Item = &ListenKey> {
+        self.listeners
+            .get(&id)
+            .into_iter()
+            .flat_map(|it| it.listens.keys())
+    }
+
     /// The listeners of an entry. `describe` adds what is known about a gRPC connection.
     pub fn list(
         &self,

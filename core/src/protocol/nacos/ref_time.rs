@@ -1,10 +1,13 @@
 //! `lastRefTime`, by which Nacos clients order the lists of a service.
 //!
 //! It is computed from the version of a list, so it is the same on every node and never goes back.
-//! All clients drop a list with a lower value than they hold, and the Go and Python clients also
-//! drop one with an equal value.
+//! The Go 2, Python and Rust SDKs drop a list with a lower value than they hold, and the first two
+//! also one with an equal value.
 
+use std::ops::Range;
 use std::str::FromStr;
+
+use bytes::Bytes;
 
 use crate::model::version::DatumVersion;
 
@@ -53,6 +56,53 @@ impl FromStr for TimeScale {
     }
 }
 
+/// The value for a list that is still current at `wall_ms`, for a client that refreshes it.
+///
+/// It rises by one between two refreshes. That is so much slower than the clock that the next change
+/// has a higher value, even if this node learns of that change late.
+pub fn refreshed(ref_time: u64, wall_ms: u64) -> u64 {
+    /// Shorter than the `cacheMillis` of a list.
+    const STEP_MS: u64 = 8_000;
+    /// Above every time in milliseconds, and below every recent value of the legacy scale.
+    const LEGACY_MIN: u64 = 1 << 46;
+    let changed_ms = match ref_time {
+        LEGACY_MIN.. => DatumVersion::new(ref_time << OWNERSHIP_BITS)
+            .issued_ms()
+            .unwrap_or(wall_ms),
+        _ => ref_time,
+    };
+    ref_time.saturating_add(wall_ms.saturating_sub(changed_ms) / STEP_MS)
+}
+
+/// The value in an encoded service.
+pub fn read(service: &[u8]) -> Option<u64> {
+    str::from_utf8(&service[digits(service)?])
+        .ok()?
+        .parse()
+        .ok()
+}
+
+/// Appends the start of an encoded service to `out`, with another value. Returns the rest, which has
+/// the instances and stays shared.
+pub fn replace(service: &Bytes, ref_time: u64, out: &mut Vec<u8>) -> Bytes {
+    let Some(digits) = digits(service) else {
+        return service.clone();
+    };
+    out.extend_from_slice(&service[..digits.start]);
+    out.extend_from_slice(ref_time.to_string().as_bytes());
+    service.slice(digits.end..)
+}
+
+/// The field precedes the instances. No name can imitate it, because JSON escapes quotes.
+fn digits(service: &[u8]) -> Option<Range<usize>> {
+    const FIELD: &[u8] = b",\"lastRefTime\":";
+    let start = memchr::memmem::find(service, FIELD)? + FIELD.len();
+    let length = service[start..]
+        .iter()
+        .position(|it| !it.is_ascii_digit())?;
+    Some(start..start + length)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -64,6 +114,32 @@ mod tests {
         monotonic: Instant(0),
         wall_ms: 1_800_000_000_000,
     };
+
+    #[test]
+    fn a_refreshed_list_ranks_above_itself_and_never_above_its_successor() {
+        for scale in [TimeScale::Legacy, TimeScale::Milliseconds] {
+            let changed = |ms| scale.ref_time(DatumVersion::first_at(NOW.wall_ms + ms));
+            let at = |ms| refreshed(changed(0), NOW.wall_ms + ms);
+            for age_ms in [1, 50, 9_999, 86_400_000] {
+                assert!(at(age_ms) < at(age_ms + 10_000));
+                assert!(at(age_ms + 7_000) < changed(age_ms));
+            }
+            let unknown = scale.ref_time(DatumVersion::UNKNOWN);
+            assert!((unknown + 1..changed(0)).contains(&refreshed(unknown, NOW.wall_ms)));
+        }
+    }
+
+    #[test]
+    fn only_the_time_of_the_service_is_replaced() {
+        let with =
+            |time| format!(r#"{{"name":",\"lastRefTime\":1","lastRefTime":{time},"hosts":[]}}"#);
+        let (service, mut replaced) = (Bytes::from(with(99)), Vec::new());
+
+        let rest = replace(&service, 100, &mut replaced);
+
+        assert_eq!(read(&service), Some(99));
+        assert_eq!([&replaced[..], &rest[..]].concat(), with(100).as_bytes());
+    }
 
     #[test]
     fn a_version_gives_its_time_and_each_degraded_one_a_later_time() {

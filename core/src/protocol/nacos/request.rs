@@ -14,6 +14,7 @@ use crate::limits;
 use super::batch::InstanceBatch;
 use super::config::ConfigRequest;
 use super::credentials::PresentedCredentials;
+use super::failure::CallType;
 use super::payload::{Metadata, Payload};
 use super::{GROUP_SEPARATOR, Instance, NacosService, PersistentInstance};
 
@@ -215,6 +216,18 @@ impl NacosCall {
             }),
             request,
         })
+    }
+
+    /// The type and the id of a call that cannot be decoded, as far as they can be read.
+    pub fn identify(message: &[u8]) -> (CallType, String) {
+        let Ok((metadata, body)) = read(message) else {
+            return (CallType::Unknown, String::new());
+        };
+        let RequestId { request_id } = parse(&body).unwrap_or_default();
+        (
+            CallType::named(&metadata.r#type),
+            request_id.unwrap_or_default(),
+        )
     }
 }
 

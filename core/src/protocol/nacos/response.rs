@@ -35,12 +35,14 @@ pub enum NacosResponse {
         /// The names on this page.
         names: Vec<String>,
     },
-    /// The request failed.
-    Refused {
-        /// The Nacos error code.
-        code: u16,
-        /// The reason, for people.
-        message: String,
+    /// Like `Subscribed` or `Queried`, with another `lastRefTime`.
+    Redated {
+        /// Whether it is the response to a query.
+        is_query: bool,
+        /// The encoded service.
+        service: Bytes,
+        /// The value to send.
+        ref_time: u64,
     },
 }
 
@@ -95,7 +97,21 @@ impl NacosResponse {
                 let more = json!({"count": count, "serviceNames": names});
                 success("ServiceListResponse", id, &more)
             }
-            Self::Refused { code, message } => failure("ErrorResponse", id, code, &message, &()),
+            Self::Redated {
+                is_query,
+                service,
+                ref_time,
+            } => {
+                let kind = match is_query {
+                    true => "QueryServiceResponse",
+                    false => "SubscribeServiceResponse",
+                };
+                let mut text = encode_response(id, None, &());
+                text.pop();
+                text.extend_from_slice(b",\"serviceInfo\":");
+                let rest = super::ref_time::replace(&service, ref_time, &mut text);
+                GrpcMessage::new(kind, &text, rest)
+            }
         }
     }
 }

@@ -6,6 +6,8 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use rollcall_core::gateway::answers::{MoveCause, MoveMethod};
+use rollcall_core::meta::balance::MovedClients;
 use rollcall_core::model::names::ConnectId;
 
 /// The Nacos address of a node as `host:port`. Without one, a client picks a node itself.
@@ -38,6 +40,7 @@ pub struct PartialMove {
     closed: f64,
     /// Clients that connected after this stamp have moved already, and stay.
     before: u64,
+    cause: MoveCause,
     tally: Mutex<Tally>,
 }
 
@@ -48,6 +51,7 @@ struct Tally {
     owed: f64,
     /// The number of clients for each redirect.
     redirected: Vec<u32>,
+    moved: MovedClients,
 }
 
 /// A client that reconnects when its connection closes.
@@ -59,27 +63,57 @@ pub struct MovableClient {
     pub stamp: u64,
     /// The client's address, if known.
     pub peer: Option<SocketAddr>,
+    /// How it is moved.
+    pub method: MoveMethod,
 }
 
 impl ClientMove {
     /// Moves the sum of these fractions, whatever the clients' protocol and age.
-    pub fn exactly(redirects: Vec<Redirect>) -> Self {
+    pub fn exactly(redirects: Vec<Redirect>, cause: MoveCause) -> Self {
         let closed = redirects.iter().map(|it| it.fraction).sum();
-        Self::part(redirects, closed, u64::MAX)
+        Self::with_cause(redirects, closed, u64::MAX, cause)
     }
 
-    /// Redirects the clients that support it, and disconnects the fraction `closed` of the others.
+    /// A round of balancing. It redirects the clients that support that, and disconnects the fraction
+    /// `closed` of the others.
     pub fn part(redirects: Vec<Redirect>, closed: f64, before: u64) -> Self {
+        Self::with_cause(redirects, closed, before, MoveCause::Balancing)
+    }
+
+    fn with_cause(redirects: Vec<Redirect>, closed: f64, before: u64, cause: MoveCause) -> Self {
         let tally = Mutex::new(Tally {
             owed: 0.0,
+            moved: MovedClients::default(),
             redirected: vec![0; redirects.len()],
         });
         Self::Part(Arc::new(PartialMove {
             redirects,
             closed,
             before,
+            cause,
             tally,
         }))
+    }
+
+    /// Why the clients are moved.
+    pub fn cause(&self) -> MoveCause {
+        match self {
+            Self::One(..) => MoveCause::Operator,
+            Self::Part(part) => part.cause,
+        }
+    }
+
+    /// The clients that the cores have selected so far, if this moves a part of them.
+    pub fn moved(&self) -> MovedClients {
+        match self {
+            Self::One(..) => MovedClients::default(),
+            Self::Part(part) => {
+                part.tally
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .moved
+            }
+        }
     }
 
     /// Selects among the movable clients of one core, which are given oldest first. `connections`
@@ -92,7 +126,9 @@ impl ClientMove {
         match self {
             Self::One(peer, to) => {
                 let client = movable.iter().filter(|it| it.peer == Some(*peer));
-                client.map(|it| (it.id, to.clone())).take(1).collect()
+                let target =
+                    |it: &MovableClient| to.clone().filter(|_| it.method == MoveMethod::Redirect);
+                client.map(|it| (it.id, target(it))).take(1).collect()
             }
             Self::Part(part) => part.select(movable, connections),
         }
@@ -113,15 +149,25 @@ impl PartialMove {
         // Each movable client also stands for its share of those that cannot move.
         let weight = connections as f64 / movable.len().max(1) as f64;
         let mut selected = Vec::new();
-        for (can_redirect, fraction) in [(false, self.closed), (true, redirected)] {
+        for (method, fraction) in [
+            (MoveMethod::Close, self.closed),
+            (MoveMethod::Redirect, redirected),
+        ] {
             let clients = movable.iter();
-            let clients = clients.filter(|it| it.id.is_gateway() == can_redirect);
+            let clients = clients.filter(|it| it.method == method);
             tally.owed += fraction * weight * clients.clone().count() as f64;
             let older = clients.take_while(|it| it.stamp < self.before);
             for client in older.take(tally.owed.round() as usize) {
                 tally.owed -= 1.0;
-                let to = can_redirect.then(|| self.next_target(&mut tally));
-                selected.push((client.stamp, client.id, to.flatten()));
+                let to = match method {
+                    MoveMethod::Redirect => self.next_target(&mut tally),
+                    MoveMethod::Close => None,
+                };
+                match to {
+                    Some(_) => tally.moved.redirected += 1,
+                    None => tally.moved.closed += 1,
+                }
+                selected.push((client.stamp, client.id, to));
             }
         }
         selected.sort_unstable();
@@ -159,6 +205,11 @@ mod tests {
             },
             stamp: number.into(),
             peer: None,
+            method: if first_slot == NACOS {
+                MoveMethod::Redirect
+            } else {
+                MoveMethod::Close
+            },
         };
         (0..count).map(client).collect()
     }
@@ -175,7 +226,8 @@ mod tests {
 
     #[test]
     fn cores_with_one_client_each_select_the_exact_numbers() {
-        let request = ClientMove::exactly(vec![to("a:1", 0.3), to("b:1", 0.1)]);
+        let request =
+            ClientMove::exactly(vec![to("a:1", 0.3), to("b:1", 0.1)], MoveCause::EvenLoad);
 
         let cores = (0..20).flat_map(|_| request.select(&clients(NACOS, 1), 1));
 
@@ -186,7 +238,7 @@ mod tests {
 
     #[test]
     fn movable_clients_make_up_for_the_others() {
-        let request = ClientMove::exactly(vec![to("a:1", 0.25)]);
+        let request = ClientMove::exactly(vec![to("a:1", 0.25)], MoveCause::EvenLoad);
 
         assert!(request.select(&[], 8).is_empty());
         assert_eq!(request.select(&clients(BOLT, 10), 20).len(), 7);
@@ -199,6 +251,7 @@ mod tests {
         let selected = request.select(&[clients(BOLT, 8), clients(NACOS, 8)].concat(), 16);
 
         assert_eq!([None, Some("a:1")].map(|to| count(&selected, to)), [6, 4]);
+        assert_eq!((request.moved().closed, request.moved().redirected), (6, 4));
     }
 
     #[test]

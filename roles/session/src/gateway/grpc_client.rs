@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use rollcall_base::config::redaction::redact_echo;
-use rollcall_core::gateway::{ConnectionIdentity, Protocol, Refusal, RefusalKind};
-use rollcall_core::gateway_table::CallResult;
+use rollcall_core::gateway::{ConnectionIdentity, Protocol, Refusal, answers};
+use rollcall_core::gateway_table::{CallResult, Reply};
 use rollcall_core::limits;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
+use rollcall_core::protocol::nacos::failure::{CallType, Failure};
 use rollcall_core::protocol::nacos::response::NacosResponse;
 use rollcall_core::protocol::nacos::sdk::Sdk;
 use rollcall_core::protocol::nacos::service_info;
@@ -20,8 +21,10 @@ use super::{Gateway, Outlet};
 
 /// A Nacos gRPC client.
 pub struct GrpcClient {
-    pub(crate) id: ConnectId,
+    /// It can change at the setup.
+    id: Cell<ConnectId>,
     pub(crate) peer: SocketAddr,
+    local: SocketAddr,
     /// Whether a trusted proxy has named `peer`.
     pub(crate) is_forwarded: Cell<bool>,
     pub(crate) outbox: Rc<GrpcSendQueue>,
@@ -39,6 +42,7 @@ pub struct GrpcClient {
 pub(crate) struct GrpcStream {
     pub(crate) client: Rc<GrpcClient>,
     pub(crate) number: u32,
+    pub(crate) call_type: CallType,
     pub(crate) request_id: String,
 }
 
@@ -57,9 +61,26 @@ pub(crate) enum ResponseKind {
     Queried,
 }
 
+impl GrpcClient {
+    pub(crate) fn id(&self) -> ConnectId {
+        self.id.get()
+    }
+}
+
 impl GrpcCall {
     pub(super) fn respond(self, gateway: &Gateway, result: CallResult) {
         let Self(stream, kind) = self;
+        if let Ok(Reply::Redated(service, ref_time)) = result {
+            let is_query = stream.call_type == CallType::Query;
+            return stream.respond(
+                gateway,
+                Ok(NacosResponse::Redated {
+                    is_query,
+                    service,
+                    ref_time,
+                }),
+            );
+        }
         let list = result.map(|reply| reply.into_list());
         let response = match kind {
             ResponseKind::Published {
@@ -87,24 +108,19 @@ impl GrpcStream {
                 .client
                 .outbox
                 .respond(self.number, response.encode(&self.request_id)),
-            Err(refusal) => self.refuse(gateway, error_code(refusal.kind), &refusal),
+            Err(refusal) => {
+                let failure = answers::refused(self.client.sdk.get(), self.call_type, refusal.kind);
+                self.fail(gateway, failure, &refusal);
+            }
         }
     }
 
-    pub(crate) fn refuse(self, gateway: &Gateway, code: u16, refusal: &Refusal) {
+    /// Counts and logs a refusal, and sends it as this failure.
+    pub(crate) fn fail(self, gateway: &Gateway, failure: Failure, refusal: &Refusal) {
         gateway.refuse(Protocol::NacosGrpc, self.client.peer, refusal);
         let message = redact_echo(&refusal.message);
-        self.respond(gateway, Ok(NacosResponse::Refused { code, message }));
-    }
-}
-
-/// The Nacos error code of a refusal.
-fn error_code(kind: RefusalKind) -> u16 {
-    match kind {
-        RefusalKind::Malformed | RefusalKind::TooLarge => 400,
-        RefusalKind::Denied | RefusalKind::Throttled => 403,
-        RefusalKind::NotFound => 404,
-        RefusalKind::Busy | RefusalKind::Unavailable => 500,
+        let response = failure.encode(self.call_type, &self.request_id, &message);
+        self.client.outbox.respond(self.number, response);
     }
 }
 
@@ -117,7 +133,8 @@ impl Gateway {
     ) -> Rc<GrpcClient> {
         self.update(|table| {
             let client = Rc::new(GrpcClient {
-                id: table.open_grpc(peer, local),
+                id: Cell::new(table.open_grpc(peer, local)),
+                local,
                 peer,
                 is_forwarded: Cell::default(),
                 outbox,
@@ -129,9 +146,21 @@ impl Gateway {
             });
             table
                 .host
-                .insert(client.id, Outlet::Grpc(Rc::clone(&client)));
+                .insert(client.id(), Outlet::Grpc(Rc::clone(&client)));
             client
         })
+    }
+
+    /// Records the SDK that a client has named in its first setup request.
+    pub(crate) fn set_sdk(&self, id: ConnectId, sdk: Sdk) {
+        let Some(client) = self.grpc_client(id) else {
+            return;
+        };
+        client.sdk.set(sdk);
+        self.update(|table| {
+            client.id.set(table.set_sdk(id, sdk, client.local));
+            table.host.insert(client.id(), Outlet::Grpc(client));
+        });
     }
 
     pub(crate) fn grpc_client(&self, id: ConnectId) -> Option<Rc<GrpcClient>> {

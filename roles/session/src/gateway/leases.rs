@@ -21,7 +21,7 @@ impl Gateway {
             .await?
         {
             Reply::Lease(reply) => Ok(reply),
-            Reply::Done | Reply::List(_) => Ok(LeaseReply::Unknown),
+            Reply::Done | Reply::List(_) | Reply::Redated(..) => Ok(LeaseReply::Unknown),
         }
     }
 

@@ -7,8 +7,9 @@ use hyper::HeaderMap;
 use rollcall_base::config::redaction::redact;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
+use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind, answers};
 use rollcall_core::protocol::nacos::credentials::PresentedCredentials;
+use rollcall_core::protocol::nacos::failure::CallType;
 use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest as Call};
 use rollcall_core::protocol::nacos::response::NacosResponse;
 use rollcall_core::protocol::nacos::{Instance, NacosService, PersistentInstance};
@@ -21,13 +22,12 @@ use super::setup::{await_admission, is_admitted};
 
 /// The most characters of a request that are logged for a traced client.
 const TRACED_CHARS: usize = 1_000;
-/// The Nacos error code for a call on a connection that is not set up. The client then reconnects.
-const UNREGISTERED: u16 = 301;
 
 impl Nacos {
     /// Handles a call. A malformed one gets an error response.
     pub(super) fn on_call(self: &Rc<Self>, client: &Rc<GrpcClient>, number: u32, message: &[u8]) {
-        let stream = |request_id| GrpcStream {
+        let stream = |call_type, request_id| GrpcStream {
+            call_type,
             client: Rc::clone(client),
             number,
             request_id,
@@ -39,11 +39,13 @@ impl Nacos {
         } = match NacosCall::decode(message) {
             Ok(call) => call,
             Err(error) => {
-                return stream(String::new()).refuse(&self.gateway, error.code(), &error.into());
+                let (call_type, request_id) = NacosCall::identify(message);
+                let failure = answers::undecodable(client.sdk.get(), &error);
+                return stream(call_type, request_id).fail(&self.gateway, failure, &error.into());
             }
         };
         self.trace(client, &request);
-        let stream = stream(request_id);
+        let stream = stream(CallType::of(&request), request_id);
         let preparation = self
             .gateway
             .prepare_call(client, &credentials, message.len());
@@ -58,13 +60,14 @@ impl Nacos {
             if await_admission(&stream.client, bytes).await {
                 nacos
                     .gateway
-                    .update(|table| table.mark_active(stream.client.id));
+                    .update(|table| table.mark_active(stream.client.id()));
                 return nacos.dispatch_call(stream, &credentials, request);
             }
             let reason = "connection is unregistered: it has no stream with an accepted setup request; a proxy must keep the calls of a client on one connection";
-            stream.refuse(
+            let failure = answers::without_stream(stream.call_type);
+            stream.fail(
                 &nacos.gateway,
-                UNREGISTERED,
+                failure,
                 &Refusal::new(RefusalKind::Malformed, reason),
             );
         });
@@ -77,7 +80,7 @@ impl Nacos {
         request: Call,
     ) {
         let caller = self.gateway.authenticate_call(&stream.client, credentials);
-        let (id, nacos) = (stream.client.id, Rc::clone(self));
+        let (id, nacos) = (stream.client.id(), Rc::clone(self));
         match request {
             Call::ServerCheck => {
                 let name = self.gateway.table().name_of(id).to_owned();
@@ -132,7 +135,10 @@ impl Nacos {
             Call::Configuration(request) => {
                 let response =
                     self.on_config_call(&stream.client, &caller, request, &stream.request_id);
-                return stream.client.outbox.respond(stream.number, response.await);
+                match response.await {
+                    Ok(response) => return stream.client.outbox.respond(stream.number, response),
+                    Err(refusal) => Err(refusal),
+                }
             }
             Call::Persist {
                 persistent,
@@ -180,7 +186,7 @@ impl Nacos {
     /// Logs a request if its client's address is traced.
     fn trace(&self, connection: &GrpcClient, request: &Call) {
         if self.traced_clients.contains(&connection.peer.ip()) {
-            let client = self.gateway.table().name_of(connection.id).to_owned();
+            let client = self.gateway.table().name_of(connection.id()).to_owned();
             tracing::info!(
                 target: "rollcall::nacos::calls",
                 client,
@@ -220,7 +226,7 @@ impl Nacos {
     ) {
         let grant = self.authorize(caller, Permission::Subscribe, service);
         let (id, filter) = (
-            stream.client.id,
+            stream.client.id(),
             self.instance_filter(clusters, false, false),
         );
         if subscribes {

@@ -84,32 +84,49 @@ impl ClientCounts {
 impl ClusterMember {
     /// Periodically counts the clients, and sheds some if other nodes have too few.
     pub(super) async fn balance_clients(self: Rc<Self>) {
+        let mut last_move = None;
         while self.machine().phase() < Phase::Leaving {
             self.count_clients().await;
-            let census = self.census();
-            let balance = self.clients.balance.as_ref();
-            let round = balance.and_then(|it| it.borrow_mut().check(Clock::monotonic(), &census));
-            if let Some(round) = round {
+            if let Some(round) = self.check_balance(last_move.as_ref()) {
                 tracing::info!(
                     target: "rollcall::cluster::clients",
                     clients = self.clients.local(),
                     part = round.fraction,
                     "rebalancing clients: moving some connections to nodes with fewer clients"
                 );
-                self.shed_clients(&round).await;
+                last_move = self.shed_clients(&round).await;
             }
             rt::sleep_aligned(limits::CLIENT_COUNT_INTERVAL).await;
         }
     }
 
+    /// Returns the round that is due, and warns when balancing pauses.
+    fn check_balance(&self, last_move: Option<&ClientMove>) -> Option<ShedRound> {
+        let census = self.census();
+        let mut balancer = self.clients.balance.as_ref()?.borrow_mut();
+        let was_paused = balancer.unreached().is_some();
+        balancer.set_moved(last_move.map(ClientMove::moved).unwrap_or_default());
+        let round = balancer.check(Clock::monotonic(), &census);
+        if let Some(unreached) = balancer.unreached().filter(|_| !was_paused) {
+            let state = self.state();
+            let nodes = unreached.iter().filter_map(|&it| state.node(it));
+            tracing::warn!(
+                target: "rollcall::cluster::clients",
+                nodes = Vec::from_iter(nodes.map(|it| it.name.as_str())).join(","),
+                "client balancing is paused: moved clients did not arrive at these nodes; check that clients list and can reach them"
+            );
+        }
+        round
+    }
+
     /// Asks some clients to reconnect to other nodes, spread over time.
-    async fn shed_clients(&self, round: &ShedRound) {
-        let Some(node) = self.node.admin.upgrade() else {
-            return;
-        };
+    async fn shed_clients(&self, round: &ShedRound) -> Option<ClientMove> {
+        let node = self.node.admin.upgrade()?;
         let redirects = rollcall_admin::redirects(&*node, &round.transfers, round.clients).await;
         let before = Clock::stamp_of(round.spares_newer_than);
-        node.move_clients(ClientMove::part(redirects, round.fraction, before));
+        let request = ClientMove::part(redirects, round.fraction, before);
+        node.move_clients(request.clone());
+        Some(request)
     }
 
     /// Counts this node's clients and fetches the other counts from the leader.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rollcall_base::runtime::client_move::{ClientMove, MovableClient};
 use rollcall_base::runtime::messages::{Ticket, ToControl, ToCore};
+use rollcall_core::gateway::answers::{self, MoveMethod};
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::{data, session};
@@ -148,9 +149,18 @@ impl Worker {
         }
         let (movable, connections) = (self.movable_clients(), self.open_connections().len());
         let session = self.handler.engine.session();
-        let movable = movable.into_iter().map(|(stamp, id)| {
+        let movable = movable.into_iter().filter_map(|(stamp, id)| {
+            let method = match self.frontends.apis.nacos.sdk_of(id) {
+                Some(sdk) => answers::move_method(sdk, request.cause())?,
+                None => MoveMethod::Close,
+            };
             let peer = session.peer(id);
-            MovableClient { id, stamp, peer }
+            Some(MovableClient {
+                id,
+                stamp,
+                peer,
+                method,
+            })
         });
         let selected = request.select(&movable.collect::<Vec<_>>(), connections);
         self.handover = Some(ClientHandover::to_targets(self.now().monotonic, selected));
@@ -179,11 +189,13 @@ impl Worker {
         let worked = !due.is_empty();
         let targets: Vec<_> = due.iter().map(|&id| handover.take_target(id)).collect();
         for (connect_id, to) in due.into_iter().zip(targets) {
-            match &to {
-                Some(to) if connect_id.is_gateway() => {
-                    self.frontends.apis.nacos.redirect(connect_id, to)
-                }
-                _ => self.close(connect_id, SocketEndedBy::Us(CloseReason::Drain)),
+            if connect_id.is_grpc() {
+                self.frontends
+                    .apis
+                    .nacos
+                    .send_away(connect_id, to.as_deref());
+            } else {
+                self.close(connect_id, SocketEndedBy::Us(CloseReason::Drain));
             }
         }
         let are_gone =

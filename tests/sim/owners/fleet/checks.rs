@@ -333,14 +333,10 @@ impl ClusterWorld {
     fn check_caches(&self, quiet_for: Duration) -> Result<(), String> {
         let settings = &self.fleet.settings;
         let has_config = self.now.monotonic.since(settings.config_changed_at) > SETTLE_TIME;
-        for (app, one) in self
-            .fleet
-            .apps
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| it.sdk != Sdk::Persistent)
-        {
-            let is_grpc = matches!(one.sdk, Sdk::Java2 | Sdk::Go);
+        for (app, one) in self.fleet.apps.iter().enumerate().filter(|&(app, it)| {
+            it.sdk != Sdk::Persistent && !self.awaits_python_redo(app, quiet_for, SETTLE_TIME)
+        }) {
+            let is_grpc = one.sdk.is_grpc();
             if is_grpc && has_config && one.grpc.config.0 != settings.config {
                 return Err(format!(
                     "a config listener is behind: a{app} lacks {}",
@@ -386,7 +382,7 @@ impl ClusterWorld {
         if provider.is_offline {
             return !is_listed;
         }
-        if quiet_for <= GRACE_TIME {
+        if quiet_for <= GRACE_TIME || self.awaits_python_redo(app, quiet_for, SETTLE_TIME + lag) {
             let may_be_missing = quiet_for <= RECOVERY_TIME
                 || provider.excused_until > self.now.monotonic
                 || SDKS[app] == Sdk::V1(90);

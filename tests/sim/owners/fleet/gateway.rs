@@ -162,7 +162,10 @@ impl SimGateway {
     fn open(&mut self, app: usize, kind: ClientKind, port: u16) -> ConnectId {
         let peer = address_of(app, port);
         let id = match kind {
-            ClientKind::Grpc => self.table.open_grpc(peer, peer),
+            ClientKind::Grpc => {
+                let id = self.table.open_grpc(peer, peer);
+                self.table.set_sdk(id, SDKS[app].reported(), peer)
+            }
             kind => self
                 .table
                 .open(kind, peer, peer)

@@ -1,11 +1,12 @@
-//! The Nacos SDKs for Java 2.x and Go 2.x, as their sources behave with default settings.
+//! The Nacos gRPC SDKs, as `docs/architecture/sdk-reactions.md` describes them.
 //!
-//! Both try the servers in turn, and notice a silent host by a health check. Java registers and
+//! All try the servers in turn, and notice a silent host by a health check. Java registers and
 //! subscribes again on a timer, discards the responses to that, and stores other responses on the
-//! caller's thread. Go does it right after the reconnect.
+//! caller's thread. The files beside this one have what Go and Python do differently.
 
 use std::time::Duration;
 
+use rollcall_core::gateway::RefusalKind;
 use rollcall_core::gateway_table::ClientKind;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::ClusterId;
@@ -13,7 +14,9 @@ use rollcall_core::model::names::ConnectId;
 use rollcall_core::model::version::DatumVersion;
 
 use super::gateway::{GatewayInput, Request};
+use super::go::GoState;
 use super::lists::InstanceList;
+use super::python::{self, PythonState};
 use super::{CallKind, OpenCall, Reach, SDKS, SERVICES, Sdk, Target};
 use crate::owners::nodes::ClusterWorld;
 use crate::random::Random;
@@ -39,6 +42,7 @@ pub(super) struct GrpcState {
     /// The revision that the application has passed to the SDK, and the one that this connection has confirmed.
     attempted: u32,
     confirmed: u32,
+    has_registered: bool,
     is_subscribed: [bool; SERVICES],
     /// When the last refused subscription was sent. The application repeats it, even if an earlier call then succeeds.
     refused_at: [Instant; SERVICES],
@@ -47,6 +51,8 @@ pub(super) struct GrpcState {
     storing: Vec<(Instant, InstanceList)>,
     /// The content of the config entry, and its MD5.
     pub(super) config: (u64, String),
+    pub(super) go: GoState,
+    pub(super) python: PythonState,
 }
 
 impl GrpcState {
@@ -61,8 +67,14 @@ impl GrpcState {
         self.wire.is_some() && self.pushed[list.service] == Some(list.version)
     }
 
-    pub(super) fn on_push(&mut self, list: &InstanceList) {
-        self.pushed[list.service] = Some(list.version);
+    /// Returns whether it is this connection's first push of the service.
+    pub(super) fn on_push(&mut self, list: &InstanceList) -> bool {
+        self.pushed[list.service].replace(list.version).is_none()
+    }
+
+    /// Whether its connection has this revision of the instance, and all subscriptions.
+    pub(super) fn is_complete(&self, revision: u32) -> bool {
+        self.wire.is_some() && self.confirmed == revision && !self.is_subscribed.contains(&false)
     }
 }
 
@@ -74,14 +86,26 @@ impl ClusterWorld {
             self.store_list(app, list);
         }
         self.keep_connected(app);
+        match SDKS[app] {
+            Sdk::Go | Sdk::Go22 => self.run_go(app),
+            Sdk::Python => self.run_python(app),
+            _ => {}
+        }
         let one = &mut self.fleet.apps[app];
         let (state, provider) = (&mut one.grpc, &mut one.provider);
         let is_new =
             std::mem::replace(&mut state.attempted, provider.revision) != provider.revision;
         provider.is_written |= state.wire.is_none() || now.since(provider.changed_at) >= TIMEOUT;
-        let redoes = state.redoes_at <= now;
+        let redoes = state.redoes_at <= now && !state.go.is_resubscribing();
         if redoes {
-            state.redoes_at = now + TIMEOUT;
+            // An application repeats its first calls itself.
+            let is_slow = one.sdk == Sdk::Python && state.has_registered;
+            state.redoes_at = now
+                + if is_slow {
+                    python::REDO_INTERVAL
+                } else {
+                    TIMEOUT
+                };
         }
         let is_subscribed = state.is_subscribed;
         if is_new || redoes && state.confirmed != provider.revision {
@@ -94,7 +118,7 @@ impl ClusterWorld {
         }
         for service in (0..SERVICES).filter(|&it| redoes && !is_subscribed[it]) {
             let is_stored =
-                SDKS[app] == Sdk::Go || self.fleet.apps[app].consumer.cache[service].is_none();
+                SDKS[app].orders_lists() || self.fleet.apps[app].consumer.cache[service].is_none();
             let kind = if is_stored {
                 CallKind::Subscribe
             } else {
@@ -107,7 +131,10 @@ impl ClusterWorld {
     fn keep_connected(&mut self, app: usize) {
         let now = self.now.monotonic;
         let Some((target, id)) = self.fleet.apps[app].grpc.wire else {
-            return self.connect_grpc(app);
+            if self.has_python_noticed(app) {
+                self.connect_grpc(app);
+            }
+            return;
         };
         let reach = self.reach(target);
         let state = &mut self.fleet.apps[app].grpc;
@@ -120,6 +147,8 @@ impl ClusterWorld {
             Reach::Silent if now.since(state.heard_at) < state.patience => {}
             Reach::Silent | Reach::Resets => {
                 state.wire = None;
+                // Silence is noticed by a health check, so Python needs no further one.
+                state.python.node.take_if(|_| reach == Reach::Silent);
                 self.send_to(target, GatewayInput::Close(id));
             }
         }
@@ -153,23 +182,32 @@ impl ClusterWorld {
         if one.grpc.cluster.replace(cluster) != Some(cluster) {
             one.consumer.forget();
         }
-        let is_go = one.sdk == Sdk::Go;
+        let is_go = one.sdk.is_go();
+        let is_subscribed = one.grpc.is_subscribed.map(|it| it && is_go);
+        one.grpc.python.node = (one.sdk == Sdk::Python).then_some(node);
         one.grpc = GrpcState {
             wire: Some((target, id)),
             failed_connects: 0,
             heard_at: now,
-            patience: Duration::from_secs(if is_go { 8 } else { 17 }) + jitter,
+            patience: Duration::from_secs(if one.sdk == Sdk::Java2 { 17 } else { 8 }) + jitter,
             redoes_at: if is_go { now } else { one.grpc.redoes_at },
             // A deregistration is not repeated on a new connection.
             confirmed: one.provider.revision * u32::from(!one.provider.is_wanted()),
-            is_subscribed: Default::default(),
+            is_subscribed,
+            go: GoState::after_connect(is_subscribed),
             pushed: Default::default(),
             ..std::mem::take(&mut one.grpc)
         };
         self.on_config(app, target, None);
     }
 
-    fn call_grpc(&mut self, app: usize, kind: CallKind, service: usize, request: Request) {
+    pub(super) fn call_grpc(
+        &mut self,
+        app: usize,
+        kind: CallKind,
+        service: usize,
+        request: Request,
+    ) {
         if let Some((target, id)) = self.fleet.apps[app].grpc.wire {
             self.call(app, kind, service, (target, Some(id)), request);
         }
@@ -180,6 +218,10 @@ impl ClusterWorld {
         let Some((target, id)) = self.fleet.apps[app].grpc.wire else {
             return;
         };
+        // Further calls would hide a subscription that these SDKs have lost.
+        if matches!(SDKS[app], Sdk::Go22 | Sdk::Python) {
+            return;
+        }
         if self.fleet.random.chance(200) && self.is_alive(target) {
             self.block_pushes(target, id);
         }
@@ -203,7 +245,7 @@ impl ClusterWorld {
     pub(super) fn on_grpc_response(
         &mut self,
         call: OpenCall,
-        is_ok: bool,
+        refusal: Option<RefusalKind>,
         list: Option<InstanceList>,
     ) {
         let (now, delay) = (self.now.monotonic, self.fleet.delay(STORE_MS_MAX));
@@ -214,10 +256,11 @@ impl ClusterWorld {
         if one.grpc.wire != call.connection.map(|id| (call.target, id)) {
             return;
         }
-        let is_ok = is_ok && !is_cancelled;
+        let is_ok = refusal.is_none() && !is_cancelled;
         match call.kind {
             CallKind::Write(revision) if is_ok && revision == one.provider.revision => {
                 (one.grpc.confirmed, one.provider.is_written) = (revision, true);
+                one.grpc.has_registered = true;
                 self.call_grpc(
                     call.app,
                     CallKind::Verify(revision),
@@ -225,11 +268,19 @@ impl ClusterWorld {
                     Request::Query,
                 );
             }
-            CallKind::Subscribe if is_ok && one.sdk == Sdk::Go => {
+            CallKind::Refresh => list
+                .into_iter()
+                .for_each(|it| self.on_refreshed(call.app, it)),
+            CallKind::Resubscribe if one.sdk.is_go() => {
+                self.on_go_resubscribed(call.app, refusal);
+                list.into_iter()
+                    .for_each(|it| self.store_list(call.app, it));
+            }
+            CallKind::Subscribe if is_ok && one.sdk.orders_lists() => {
                 one.grpc.is_subscribed[call.service] =
                     call.sent_at > one.grpc.refused_at[call.service];
                 list.into_iter()
-                    .for_each(|it| self.store_response(call.app, it));
+                    .for_each(|it| self.store_list(call.app, it));
             }
             CallKind::Subscribe | CallKind::Resubscribe => {
                 let refused_at = &mut one.grpc.refused_at[call.service];

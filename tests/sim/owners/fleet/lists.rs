@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rollcall_core::gateway_table::{CallResult, Reply};
 use rollcall_core::model::version::DatumVersion;
 
-use super::{SERVICES, Sdk};
+use super::SERVICES;
 use crate::owners::nodes::ClusterWorld;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,6 +14,8 @@ pub(super) struct InstanceList {
     pub(super) version: DatumVersion,
     /// `lastRefTime` of a Nacos list.
     pub(super) ref_time: u64,
+    /// The same, before a node has adjusted it for the SDK.
+    pub(super) encoded_time: u64,
     /// The revision and the health of each application's instance.
     pub(super) instances: BTreeMap<usize, (u32, bool)>,
 }
@@ -68,6 +70,7 @@ impl InstanceList {
             service: number_after(text, "fleet-").expect("a service") as usize,
             version,
             ref_time: ref_time.unwrap_or_default(),
+            encoded_time: ref_time.unwrap_or_default(),
             instances: instances.collect(),
         }
     }
@@ -75,6 +78,10 @@ impl InstanceList {
     pub(super) fn of_response(result: &CallResult, version: DatumVersion) -> Option<Self> {
         match result {
             Ok(Reply::List(json)) => Some(Self::parse(json, version)),
+            Ok(Reply::Redated(json, ref_time)) => Some(Self {
+                ref_time: *ref_time,
+                ..Self::parse(json, version)
+            }),
             _ => None,
         }
     }
@@ -88,13 +95,12 @@ impl InstanceList {
 
 impl ClusterWorld {
     /// A node cannot know that a new subscriber holds another list of the same millisecond.
-    pub(super) fn store_response(&mut self, app: usize, list: InstanceList) {
+    pub(super) fn forget_same_millisecond(&mut self, app: usize, list: &InstanceList) {
         let cached = &mut self.fleet.apps[app].consumer.cache[list.service];
         cached.take_if(|it| it.ref_time == list.ref_time && it.version < list.version);
-        self.store_list(app, list);
     }
 
-    /// The last write wins, except that the Go SDK takes only a later list.
+    /// The last write wins, except that the Go and Python SDKs take only a later list.
     pub(super) fn store_list(&mut self, app: usize, list: InstanceList) {
         let app = &mut self.fleet.apps[app];
         let cached = &mut app.consumer.cache[list.service];
@@ -103,7 +109,7 @@ impl ClusterWorld {
             |it: &&InstanceList| !(it.version.is_degraded() && self.has_lost_degraded_versions);
         // A cluster that has lost every copy of a service does not empty the client's list, by design.
         cached.take_if(|it| it.ref_time == 0);
-        if app.sdk != Sdk::Go
+        if !app.sdk.orders_lists()
             || cached
                 .as_ref()
                 .filter(is_known)

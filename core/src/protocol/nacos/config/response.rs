@@ -1,7 +1,4 @@
 //! Encodes the gRPC messages of the Nacos configuration service.
-//!
-//! A failure has the response type of its request. After an `ErrorResponse`, the Java and Go SDKs
-//! retry at once and then reconnect.
 
 use bytes::Bytes;
 use serde::Serialize;

@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use rollcall_base::http::params::{self, Params};
 use rollcall_base::http::reply::{self, ApiError};
 use rollcall_base::runtime::client_move::{ClientMove, MoveTarget, Redirect};
+use rollcall_core::gateway::answers::MoveCause;
 use rollcall_core::meta::balance::{Transfers, plan_transfers};
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::NodeId;
@@ -49,7 +50,7 @@ pub(crate) async fn move_clients(
             })?;
             let clients = gather::counts(node).await?.connections;
             let fraction = fraction(clients.saturating_sub(kept), clients);
-            ClientMove::exactly(vec![Redirect { to, fraction }])
+            ClientMove::exactly(vec![Redirect { to, fraction }], MoveCause::Operator)
         }
         NacosMove::ToShare => {
             let factor = param("loaderFactor")
@@ -135,7 +136,7 @@ pub(crate) async fn answer(node: &dyn AdminNode, query: BalanceQuery) -> Option<
         BalanceQuery::Transfer(transfers) => {
             let clients = gather::counts(node).await.ok()?.connections;
             let redirects = redirects(node, &transfers, clients).await;
-            node.move_clients(ClientMove::exactly(redirects));
+            node.move_clients(ClientMove::exactly(redirects, MoveCause::EvenLoad));
             serde_json::to_vec(&true).ok()
         }
         BalanceQuery::NacosListener => {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_core::gateway::config::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
-use rollcall_core::gateway::{Caller, Refusal};
+use rollcall_core::gateway::{Caller, Refusal, answers};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::config::ConfigKey;
 use rollcall_core::model::listeners::ListenerList;
@@ -43,7 +43,7 @@ impl ListenerDriver {
 
     /// Sends the connection's notifications that are due, as far as it has room.
     fn send_due(&self, connection: &GrpcClient, now: Instant) {
-        let id = ListenerId::Stream(connection.id);
+        let id = ListenerId::Stream(connection.id());
         let (mut table, mut encoded) = (self.table.borrow_mut(), self.encoded.borrow_mut());
         while connection.outbox.has_room()
             && let Some(notification) = table.next_notification(id, now)
@@ -216,7 +216,28 @@ impl Gateway {
         if connection.outbox.is_closed() {
             return Ok(());
         }
-        self.listen(ListenerId::Stream(connection.id), request)
+        if answers::notifies_before_move(connection.sdk.get()) {
+            self.table().refuse_if_sent_away(connection.id())?;
+        }
+        self.listen(ListenerId::Stream(connection.id()), request)
+    }
+
+    /// Notifies a client of every entry that it listens to, so that it listens again. Returns false if
+    /// there is none.
+    pub(crate) fn notify_all_config_listens(&self, connection: &GrpcClient) -> bool {
+        /// No change has this number, so its acknowledgement is ignored.
+        const NO_CHANGE: u64 = 0;
+        let table = self.configs.listeners.table.borrow();
+        let mut keys = table
+            .listens_of(ListenerId::Stream(connection.id()))
+            .peekable();
+        let has_listens = keys.peek().is_some();
+        for key in keys.take_while(|_| connection.outbox.has_room()) {
+            connection
+                .outbox
+                .send(response::notification(NO_CHANGE, &key.name()), None);
+        }
+        has_listens
     }
 
     pub(crate) fn unlisten_configs(&self, id: ConnectId, listened: &[ListenedConfig]) {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use rollcall_base::config::redaction::redact_echo;
 use rollcall_core::gateway::config::{ConfigOutcome, unsupported};
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::limits;
@@ -17,48 +16,26 @@ use crate::nacos::Nacos;
 
 use super::{CONFLICT, NOT_FOUND};
 
-/// The Nacos error codes of a missing entry, and of any failure without its own code.
+/// The Nacos error codes of a missing entry, and of a failed compare-and-set.
 const NOT_FOUND_CODE: u16 = 300;
 const FAILURE_CODE: u16 = 500;
 /// How often a query checks whether its client has read the earlier responses, and the node has memory.
 const ROOM_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 impl Nacos {
-    /// Handles a call. A refusal gets the response type of its request.
+    /// Handles a call.
     pub(in crate::nacos) async fn on_config_call(
         &self,
         connection: &GrpcClient,
         caller: &Caller,
         request: ConfigRequest,
         request_id: &str,
-    ) -> GrpcMessage {
-        let kind = ConfigResponseKind::of(&request.action);
-        let performed = match request.unsupported {
-            Some(feature) => Err(unsupported(feature)),
-            None => {
-                self.perform_config_call(connection, caller, request.action, request_id)
-                    .await
-            }
-        };
-        performed.unwrap_or_else(|refusal| {
-            self.gateway.refuse(caller.protocol, caller.peer, &refusal);
-            kind.failed(
-                request_id,
-                error_code(kind, refusal.kind),
-                &redact_echo(&refusal.message),
-            )
-        })
-    }
-
-    async fn perform_config_call(
-        &self,
-        connection: &GrpcClient,
-        caller: &Caller,
-        action: ConfigAction,
-        request_id: &str,
     ) -> Result<GrpcMessage, Refusal> {
-        let (gateway, kind) = (&self.gateway, ConfigResponseKind::of(&action));
-        let outcome = match action {
+        if let Some(feature) = request.unsupported {
+            return Err(unsupported(feature));
+        }
+        let (gateway, kind) = (&self.gateway, ConfigResponseKind::of(&request.action));
+        let outcome = match request.action {
             ConfigAction::Query(name) => {
                 return self
                     .query_config(connection, caller, &name, request_id)
@@ -66,7 +43,7 @@ impl Nacos {
             }
             ConfigAction::Listen(listened) => {
                 let compared = gateway
-                    .compare_current_configs(Some(connection.id), caller, &listened)
+                    .compare_current_configs(Some(connection.id()), caller, &listened)
                     .await?;
                 gateway.listen_to_configs(connection, &compared)?;
                 return Ok(response::listened(
@@ -75,7 +52,7 @@ impl Nacos {
                 ));
             }
             ConfigAction::Unlisten(listened) => {
-                gateway.unlisten_configs(connection.id, &listened);
+                gateway.unlisten_configs(connection.id(), &listened);
                 return Ok(response::listened(request_id, &[]));
             }
             ConfigAction::Publish(publish) => {
@@ -128,16 +105,5 @@ impl Nacos {
             }
             rt::sleep(ROOM_CHECK_INTERVAL).await;
         }
-    }
-}
-
-/// The Nacos error code of a refusal. To a query, SDKs take 400 as "the entry is being modified".
-fn error_code(response: ConfigResponseKind, refusal: RefusalKind) -> u16 {
-    match refusal {
-        RefusalKind::Denied | RefusalKind::Throttled => 403,
-        RefusalKind::Malformed | RefusalKind::TooLarge if response != ConfigResponseKind::Query => {
-            400
-        }
-        _ => FAILURE_CODE,
     }
 }

@@ -1,0 +1,216 @@
+//! Chooses the answers that Nacos gRPC SDKs react to in different ways: failures, redirects, closes
+//! and repeated lists. `docs/architecture/sdk-reactions.md` has the reactions.
+//!
+//! An answer depends on the SDK only where no single answer suits all of them.
+
+use crate::protocol::nacos::config::response::ConfigResponseKind;
+use crate::protocol::nacos::failure::{CallType, Failure, FailureForm};
+use crate::protocol::nacos::request::NacosRequestError;
+use crate::protocol::nacos::sdk::{Sdk, SdkVersion};
+
+use super::RefusalKind;
+
+const UNREGISTERED: u16 = 301;
+const INVALID: u16 = 400;
+const NO_RIGHT: u16 = 403;
+const NOT_FOUND: u16 = 404;
+const SERVER_ERROR: u16 = 500;
+
+/// The answer to a call that is refused.
+pub fn refused(sdk: Sdk, call: CallType, kind: RefusalKind) -> Failure {
+    let is_temporary = matches!(kind, RefusalKind::Busy | RefusalKind::Unavailable);
+    let is_error_response = match call {
+        // SDKs take `ErrorResponse` for a broken connection. They suspend their other calls, and Go
+        // repeats all its registrations. Java logs in again only after a typed 403.
+        _ if !is_temporary => false,
+        // Go 2.2 would give up its other subscriptions. One that only lacks its list stays in effect.
+        CallType::Subscribe if kind == RefusalKind::Unavailable => false,
+        // Go falls back on its local copy only after `ErrorResponse`.
+        CallType::Config(ConfigResponseKind::Query) => matches!(sdk, Sdk::Go(_)),
+        // A write may still take effect, so it must not be repeated. All SDKs repeat a listen anyway.
+        CallType::Config(_) => false,
+        // A limit can last. Java and Python retry on a timer, which spares their other calls.
+        CallType::Instance | CallType::BatchInstance | CallType::Subscribe
+            if kind == RefusalKind::Busy =>
+        {
+            !matches!(sdk, Sdk::Java(_) | Sdk::Python)
+        }
+        // Only this makes Go and Rust retry. Go would take a typed failure for an empty list.
+        _ => true,
+    };
+    let form = if is_error_response {
+        FailureForm::ErrorResponse
+    } else {
+        typed_form(sdk)
+    };
+    Failure {
+        form,
+        code: error_code(call, kind),
+    }
+}
+
+/// The answer to a call that cannot be decoded. No retry can cure that.
+pub fn undecodable(sdk: Sdk, error: &NacosRequestError) -> Failure {
+    Failure {
+        form: typed_form(sdk),
+        code: error.code(),
+    }
+}
+
+/// The answer to a call on a connection without a stream, which must make the SDK reconnect. A gRPC
+/// library opens such a connection by itself after losing the previous one.
+pub fn without_stream(call: CallType) -> Failure {
+    // In a health check, Go and Python take the codes 300 to 399 for healthy, and Rust any typed
+    // response. In other calls, only 301 makes an SDK reconnect at once.
+    let code = if call == CallType::Check {
+        SERVER_ERROR
+    } else {
+        UNREGISTERED
+    };
+    Failure {
+        form: FailureForm::ErrorResponse,
+        code,
+    }
+}
+
+/// Go can cache the absent list of a failure as a service without a name, and would then query that
+/// service every second.
+fn typed_form(sdk: Sdk) -> FailureForm {
+    match sdk {
+        Sdk::Go(_) => FailureForm::TypedWithoutRefresh,
+        _ => FailureForm::Typed,
+    }
+}
+
+fn error_code(call: CallType, kind: RefusalKind) -> u16 {
+    match (kind, call) {
+        (RefusalKind::Denied | RefusalKind::Throttled, _) => NO_RIGHT,
+        // In a config query, SDKs take 400 for "the entry is being modified".
+        (_, CallType::Config(ConfigResponseKind::Query)) => SERVER_ERROR,
+        (RefusalKind::Malformed | RefusalKind::TooLarge, _) => INVALID,
+        (RefusalKind::Busy | RefusalKind::Unavailable, _) | (_, CallType::Config(_)) => {
+            SERVER_ERROR
+        }
+        (RefusalKind::NotFound, _) => NOT_FOUND,
+    }
+}
+
+/// Why a running node moves a client to another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MoveCause {
+    /// Automatic balancing.
+    Balancing,
+    /// An operator has asked for an even load, and Rollcall has chosen the node.
+    EvenLoad,
+    /// An operator has chosen the clients, and possibly their node.
+    Operator,
+}
+
+/// How a client is moved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MoveMethod {
+    /// A `ConnectResetRequest` names its next node.
+    Redirect,
+    /// Its connection is closed, and it picks a node itself.
+    Close,
+}
+
+/// How to move a gRPC client, or `None` if it must stay.
+pub fn move_method(sdk: Sdk, cause: MoveCause) -> Option<MoveMethod> {
+    match (sdk, cause) {
+        // Java tries the other nodes if the named one is out of reach, and restores everything in 3 s.
+        (Sdk::Java(version), _) if version >= SdkVersion(2, 2) => Some(MoveMethod::Redirect),
+        // Python misses changes of lists for up to 40 s. Config listeners miss changes for a minute in
+        // Rust, and for five in Go 2.2, whose version Go 2.3 can report too.
+        (_, MoveCause::Balancing) => None,
+        // Go dials only the named node, for ever. Only an operator can know that it is reachable.
+        (Sdk::Go(_), MoveCause::EvenLoad) => Some(MoveMethod::Close),
+        // These log an error for the request, and stay.
+        (Sdk::Python | Sdk::Rust | Sdk::Hyperf, _) => Some(MoveMethod::Close),
+        _ => Some(MoveMethod::Redirect),
+    }
+}
+
+/// Whether a node notifies all config listeners of a client before it sends the client away. Go 2.2
+/// does not restore them after a reconnect, but it repeats a notified listen until that succeeds.
+pub fn notifies_before_move(sdk: Sdk) -> bool {
+    matches!(sdk, Sdk::Go(version) if version < SdkVersion(2, 3))
+}
+
+/// Whether a client's instances get the longer grace period. Python registers again only every 30 s.
+pub fn extends_grace(sdk: Sdk) -> bool {
+    sdk == Sdk::Python
+}
+
+/// Whether an unchanged list gets a higher `lastRefTime` when it is sent again. Go and Python log a
+/// warning for an equal one, and then refresh the list every second.
+pub fn redates_lists(sdk: Sdk) -> bool {
+    matches!(sdk, Sdk::Go(_) | Sdk::Python)
+}
+
+/// Whether a subscription stops waiting for its list early if the previous one has waited in vain.
+/// After a reconnect, Go repeats its subscriptions one at a time, and only then its registrations.
+pub fn shortens_waits(sdk: Sdk) -> bool {
+    matches!(sdk, Sdk::Go(_))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const JAVA: Sdk = Sdk::Java(SdkVersion(2, 5));
+    const GO: Sdk = Sdk::Go(SdkVersion(2, 2));
+    const SDKS: [Sdk; 6] = [JAVA, GO, Sdk::Python, Sdk::Rust, Sdk::Hyperf, Sdk::Unknown];
+
+    fn suspends(sdk: Sdk, call: CallType, kind: RefusalKind) -> bool {
+        refused(sdk, call, kind).form == FailureForm::ErrorResponse
+    }
+
+    #[test]
+    fn a_refusal_that_no_retry_can_cure_affects_only_its_call() {
+        let calls = [
+            CallType::Instance,
+            CallType::Subscribe,
+            CallType::Query,
+            CallType::ServiceList,
+        ];
+        for (sdk, call) in SDKS
+            .into_iter()
+            .flat_map(|sdk| calls.map(|call| (sdk, call)))
+        {
+            for kind in [
+                RefusalKind::Malformed,
+                RefusalKind::Denied,
+                RefusalKind::TooLarge,
+            ] {
+                assert!(!suspends(sdk, call, kind), "{sdk:?} {call:?} {kind:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn go_and_rust_retry_after_a_temporary_refusal() {
+        for call in [CallType::Instance, CallType::Query, CallType::ServiceList] {
+            for kind in [RefusalKind::Busy, RefusalKind::Unavailable] {
+                assert!(suspends(GO, call, kind) && suspends(Sdk::Rust, call, kind));
+            }
+        }
+    }
+
+    #[test]
+    fn balancing_moves_only_java_and_only_an_operator_names_a_node_to_go() {
+        let moved = SDKS
+            .into_iter()
+            .filter(|&it| move_method(it, MoveCause::Balancing).is_some());
+
+        assert_eq!(Vec::from_iter(moved), [JAVA]);
+        assert_eq!(
+            move_method(GO, MoveCause::EvenLoad),
+            Some(MoveMethod::Close)
+        );
+        assert_eq!(
+            move_method(GO, MoveCause::Operator),
+            Some(MoveMethod::Redirect)
+        );
+    }
+}

@@ -1,0 +1,94 @@
+//! What only the Nacos Go SDK does. After a reconnect, it repeats its subscriptions once and one at a
+//! time, and only then its registration. Its optional refresh queries each list again.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use rollcall_core::gateway::{RefusalKind, answers};
+use rollcall_core::machine::Instant;
+use rollcall_core::protocol::nacos::failure::{CallType, FailureForm};
+
+use super::gateway::Request;
+use super::lists::InstanceList;
+use super::{CallKind, SDKS, SERVICES, Sdk};
+use crate::owners::nodes::ClusterWorld;
+use crate::owners::omissions::OmittedRule;
+
+/// How often a call is sent while it gets `ErrorResponse`.
+const TRIES: u32 = 3;
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The state of one connection.
+#[derive(Default)]
+pub(super) struct GoState {
+    /// The services whose subscription has yet to be repeated.
+    remaining: VecDeque<usize>,
+    is_waiting: bool,
+    failed_tries: u32,
+    refreshes_at: Instant,
+}
+
+impl GoState {
+    pub(super) fn after_connect(is_subscribed: [bool; SERVICES]) -> Self {
+        Self {
+            remaining: (0..SERVICES).filter(|&it| is_subscribed[it]).collect(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_resubscribing(&self) -> bool {
+        !self.remaining.is_empty()
+    }
+}
+
+impl ClusterWorld {
+    pub(super) fn run_go(&mut self, app: usize) {
+        let (now, state) = (self.now.monotonic, &mut self.fleet.apps[app].grpc.go);
+        if let Some(&service) = state.remaining.front() {
+            if !std::mem::replace(&mut state.is_waiting, true) {
+                self.call_grpc(app, CallKind::Resubscribe, service, Request::Subscribe);
+            }
+        } else if SDKS[app] == Sdk::Go && state.refreshes_at <= now {
+            state.refreshes_at = now + REFRESH_INTERVAL;
+            for service in 0..SERVICES {
+                self.call_grpc(app, CallKind::Refresh, service, Request::Query);
+            }
+        }
+    }
+
+    /// A typed failure counts as a success. After repeated errors, 2.2 gives up all remaining
+    /// subscriptions, and 2.3 tries again later.
+    pub(super) fn on_go_resubscribed(&mut self, app: usize, refusal: Option<RefusalKind>) {
+        let is_error = refusal.is_some_and(|kind| {
+            let failure = answers::refused(SDKS[app].reported(), CallType::Subscribe, kind);
+            failure.form == FailureForm::ErrorResponse
+                || self.omitted == Some(OmittedRule::MissingListIsTyped)
+        });
+        let state = &mut self.fleet.apps[app].grpc.go;
+        state.is_waiting = false;
+        state.failed_tries += 1;
+        match SDKS[app] {
+            _ if !is_error => drop(state.remaining.pop_front()),
+            _ if state.failed_tries < TRIES => return,
+            Sdk::Go22 => state.remaining.clear(),
+            _ => state.remaining.rotate_left(1),
+        }
+        state.failed_tries = 0;
+    }
+
+    pub(super) fn on_refreshed(&mut self, app: usize, list: InstanceList) {
+        let consumer = &self.fleet.apps[app].consumer;
+        let cached = consumer.cache[list.service]
+            .as_ref()
+            .filter(|it| it.ref_time > 0);
+        if let Some(cached) = cached
+            && list.encoded_time < cached.encoded_time
+            && list.ref_time > cached.ref_time
+        {
+            self.report(format!(
+                "a refresh replaces {cached:?} with the older {list:?}"
+            ));
+        }
+        self.store_list(app, list);
+    }
+}
