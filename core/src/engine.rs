@@ -455,6 +455,12 @@ fn route_session_effect(
         Effect::Close(connect_id) => output.clients.push(ClientEffect::Close(connect_id)),
         Effect::ClientsDropped(clients) => output.taken_offline.push(clients),
         Effect::ToCore { core, message } => output.cores.push((core, message)),
+        // The session asks its own shard for a copy.
+        Effect::ToNode { node, message }
+            if node == me.node && matches!(message.content, PeerPayload::CopyRequest(_)) =>
+        {
+            return Some(data::Event::FromNode { node, message });
+        }
         Effect::ToNode { node, message } => output.peers.push((node, message)),
         Effect::Follow {
             center,

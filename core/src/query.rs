@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::slots::Slot;
 use crate::meta::config::ConfigKey;
 use crate::model::clients::ClientSelector;
 use crate::model::listeners::ListenerList;
@@ -136,6 +137,8 @@ pub enum Query {
         /// The start of the page.
         after: PageCursor,
     },
+    /// The slots of this core of which it has no whole copy. Returns [`QueryResult::LackingSlots`].
+    LackingSlots,
 }
 
 /// A one-time operator command for the cores of this node. It is not stored.
@@ -305,6 +308,8 @@ pub enum QueryResult {
     Names(Option<names::NamePage>),
     /// For [`Query::Listeners`].
     Listeners(ListenerList),
+    /// For [`Query::LackingSlots`]. `None` if the core has not joined a cluster.
+    LackingSlots(Option<Vec<Slot>>),
 }
 
 /// Publishers in the list of one service. The records are shared, so the core copies no data.
@@ -312,7 +317,7 @@ pub enum QueryResult {
 pub struct ListedPublishers {
     /// The selected publishers.
     pub publishers: Vec<Arc<Publisher>>,
-    /// Whether the core may serve the list. If not, some publishers may be missing.
+    /// Whether the core owns or replicates the whole list. If not, some publishers may be missing.
     pub is_complete: bool,
     /// Whether the list has room for the metadata.
     pub has_room: bool,

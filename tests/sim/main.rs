@@ -419,6 +419,23 @@ fn a_restart_on_overloaded_hosts_copies_each_publisher_once() {
 }
 
 #[test]
+fn moving_slots_extends_no_grace_period() {
+    let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(16);
+    let failures: Vec<_> = (0..count)
+        .filter_map(|seed| owners::run_moves_in_grace(seed, None).err())
+        .collect();
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn a_grace_period_ends_in_time_only_if_replicas_learn_its_deadline() {
+    assert!((0..16).any(|seed| {
+        owners::run_moves_in_grace(seed, Some(OmittedRule::DeadlinesReplicated))
+            .is_err_and(|it| it.ends_with("after its grace period"))
+    }));
+}
+
+#[test]
 fn a_restart_is_silent_only_with_kept_versions_and_resumed_replicas() {
     let has_all_slots = |it: Scenario| it.nodes == usize::from(it.copies);
     let is_fit = |it: Scenario| owners::is_fit_for_restarts(it) && has_all_slots(it);

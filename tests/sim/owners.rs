@@ -14,6 +14,7 @@ mod faults;
 mod fleet;
 mod followers;
 mod founding;
+mod graces;
 mod invariants;
 mod journals;
 mod links;
@@ -47,6 +48,7 @@ use rollcall_core::support::tables::Seed;
 use nodes::ClusterWorld;
 
 pub(crate) use fleet::run_drills;
+pub(crate) use graces::run_moves_in_grace;
 pub(crate) use omissions::OmittedRule;
 pub(crate) use power_losses::{is_fit_for_power_losses, run_power_losses};
 pub(crate) use restarts::{is_fit_for_restarts, run_overloaded_restart, run_restarts};

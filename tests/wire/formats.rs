@@ -29,7 +29,7 @@ use rollcall_core::meta::config::{
 use rollcall_core::meta::membership::{HealthReport, HealthSummary};
 use rollcall_core::meta::planner::NodeCondition;
 use rollcall_core::meta::{MetaCommand, RegistrationSide, Switch};
-use rollcall_core::model::names::{NodeId, RegisterId};
+use rollcall_core::model::names::{ClientClass, NodeId, RegisterId};
 use rollcall_core::query::names::{NamePage, NameQuery, ServiceContent};
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
@@ -70,6 +70,7 @@ impl Layouts {
 fn links() -> Json {
     let layouts = Layouts::new()
         .with::<DialTarget>()
+        .with::<ClientClass>()
         .with::<IpAddr>()
         .with::<SocketAddr>();
     let layouts = layouts.with::<Hello>().with::<RegisterId>();
@@ -81,8 +82,7 @@ fn links() -> Json {
 
 /// The part of [`links`] that protocol 1 has: no appended variants, and no types that only they use.
 fn first_links() -> Json {
-    let mut layouts = links();
-    let variant_counts = [
+    links_up_to(&[
         ("Bound", 4),
         ("Change", 2),
         ("Content", 11),
@@ -90,8 +90,13 @@ fn first_links() -> Json {
         ("ToData", 4),
         ("ToReplica", 2),
         ("ToSession", 4),
-    ];
-    for (name, count) in variant_counts {
+    ])
+}
+
+/// The part of [`links`] with only the first variants of these enums.
+fn links_up_to(variant_counts: &[(&str, u32)]) -> Json {
+    let mut layouts = links();
+    for &(name, count) in variant_counts {
         let variants = layouts[name]["ENUM"].as_object_mut().unwrap();
         variants.retain(|number, _| number.parse::<u32>().unwrap() < count);
     }
@@ -229,7 +234,7 @@ fn added_in(protocol: u8) -> Json {
         3 => json!({ "links": leases() }),
         4 => json!({ "commands": config_commands(), "snapshot": snapshot(Some(config_write())) }),
         5 => {
-            let mut links = links();
+            let mut links = links_up_to(&[("Content", 15)]);
             links["ToSession"] = first_links()["ToSession"].take();
             let to_data = links["ToData"]["ENUM"].as_object_mut().unwrap();
             to_data.retain(|_, variant| variant.get("Version").is_none());
@@ -260,6 +265,7 @@ fn added_in(protocol: u8) -> Json {
             let snapshot = snapshot(Some(ClusterCommand::Admin(upgrade)));
             json!({ "links": versions.listed(), "commands": commands(), "snapshot": snapshot })
         }
+        9 => json!({ "links": links() }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

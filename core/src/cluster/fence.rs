@@ -51,7 +51,7 @@ impl Fence<'_> {
                 self.check_at_session(row, from, message)
             }
             PeerPayload::MemoryStatus { .. } => self.check_member(from, message),
-            PeerPayload::ToReplica(_) | PeerPayload::Resume(_) => {
+            PeerPayload::ToReplica(_) | PeerPayload::Resume(_) | PeerPayload::Deadlines(_) => {
                 self.check_at_replica(row, from, message)
             }
             PeerPayload::ReplicaAck { .. } | PeerPayload::ReplicaGap(_) => {
@@ -70,6 +70,14 @@ impl Fence<'_> {
                 self.check_at_previous_replica(row, from, message)
             }
             PeerPayload::RecoveryResponse(_) => self.check_from_replica(row, from, message),
+            // It changes nothing, and the session fences the response.
+            PeerPayload::CopyRequest(_) => FenceVerdict::Accepted,
+            PeerPayload::CopyResponse(list)
+                if self.table.slot_of(&list.data_info_id) != message.slot =>
+            {
+                FenceVerdict::Dropped
+            }
+            PeerPayload::CopyResponse(_) => self.check_copy(row, from, message),
             // The engine expands these before they get here.
             PeerPayload::RetainedEntries { .. } => FenceVerdict::Dropped,
         }
@@ -115,6 +123,16 @@ impl Fence<'_> {
             FenceVerdict::Accepted
         } else if self.is_behind(message) {
             FenceVerdict::Held
+        } else {
+            FenceVerdict::Dropped
+        }
+    }
+
+    /// A node that lags behind the slot's epoch may have missed changes.
+    fn check_copy(&self, row: &SlotRow, from: NodeId, message: &PeerMessage) -> FenceVerdict {
+        let is_current = message.incarnation == self.incarnation && message.epoch >= row.epoch;
+        if is_current && row.holders().any(|node| node == from) {
+            FenceVerdict::Accepted
         } else {
             FenceVerdict::Dropped
         }

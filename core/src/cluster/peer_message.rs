@@ -13,13 +13,14 @@ mod whole;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::deadlines::SlotDeadlines;
 use crate::cluster::digest::SlotDigests;
 use crate::cluster::exchange::{ToData, ToSession};
 use crate::cluster::replication::{Position, ReplicationGap, StreamResume, ToReplica};
 use crate::cluster::resync::{Resync, VisibleList};
 use crate::cluster::slots::{Epoch, Slot, TableVersion};
 use crate::history::CauseHint;
-use crate::model::names::Incarnation;
+use crate::model::names::{DataInfoId, Incarnation};
 use crate::model::version::DatumVersion;
 
 pub use retained::RetainedEntry;
@@ -122,6 +123,14 @@ pub enum PeerPayload {
     /// Session to owner, or owner to replica: why the changes that follow are made. If lost, the
     /// history has a less exact cause.
     Causes(Vec<CauseHint>),
+    /// Owner to replica: replaces the deadlines of the slot. If lost, a successor uses those that it
+    /// knows, and starts the others again.
+    Deadlines(Box<SlotDeadlines>),
+    /// Session to any node that has the slot: requests its copy of a list, because the owner is late.
+    /// If lost, a later read asks again.
+    CopyRequest(DataInfoId),
+    /// The response. A node without a usable copy sends none.
+    CopyResponse(Box<VisibleList>),
 }
 
 impl PeerPayload {
@@ -143,6 +152,7 @@ impl PeerPayload {
             | Self::RecoveryResponse(_) => 1,
             Self::Resume(_) => StreamResume::PROTOCOL,
             Self::MemoryStatus { .. } | Self::RetainedEntries { .. } | Self::Causes(_) => 5,
+            Self::Deadlines(_) | Self::CopyRequest(_) | Self::CopyResponse(_) => 9,
         }
     }
 
@@ -166,6 +176,9 @@ impl PeerPayload {
 
     /// Returns whether the receiver is the session of the slot's core, rather than its data shard.
     pub fn is_for_session(&self) -> bool {
-        matches!(self, Self::ToSession(_) | Self::ResyncRequest)
+        matches!(
+            self,
+            Self::ToSession(_) | Self::ResyncRequest | Self::CopyResponse(_)
+        )
     }
 }

@@ -63,6 +63,9 @@ impl Data {
                     .lookups()
                     .and_then(|it| it.directory.as_ref()?.page(query)),
             ),
+            Query::LackingSlots => {
+                QueryResult::LackingSlots(self.cluster.as_ref().map(|it| it.lacking_slots()))
+            }
             _ => return None,
         })
     }
@@ -75,7 +78,7 @@ impl Data {
     ) -> ListedPublishers {
         let mut listed = ListedPublishers {
             publishers: Vec::new(),
-            is_complete: self.is_complete(service),
+            is_complete: self.has_whole_slot(service),
             has_room: true,
         };
         let Some(datum) = self.datum(service) else {

@@ -17,6 +17,7 @@ mod acks;
 mod apply;
 mod backlog;
 pub(super) mod cluster;
+mod copies;
 mod digests;
 mod dirty;
 mod gated;
@@ -37,6 +38,7 @@ mod unreplicated;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::cluster::deadlines::SlotDeadlines;
 use crate::cluster::exchange::ToData;
 use crate::cluster::fence::{Fence, FenceVerdict};
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
@@ -45,12 +47,12 @@ use crate::cluster::resync::VisibleList;
 use crate::cluster::slots::{Epoch, Slot, SlotTable, TableVersion};
 use crate::limits;
 use crate::machine::Now;
-use crate::model::names::{NodeCore, NodeId};
+use crate::model::names::{DataInfoId, NodeCore, NodeId};
 use crate::model::version::DatumVersion;
 
 use super::event::Event;
-use super::retention::graces::GraceHandler;
-use super::retention::protection;
+use super::report::DataReport;
+use super::retention::{expiry, protection};
 use super::topology::Topology;
 use super::{Effect, ShardState, ShardWriter};
 use apply::ReplicaWriter;
@@ -144,6 +146,13 @@ impl<'a> Replicator<'a> {
         self.end_grace_periods(now, out);
         self.takeover().on_timeout(now, out);
         self.repairs().on_timeout(now.monotonic, out);
+        let held = self
+            .state
+            .protection
+            .started
+            .iter()
+            .map(|it| self.cluster.table.slot_of(it));
+        self.cluster.unsent_deadlines.extend(held);
         protection::end_holds(&mut self.writer(), now);
         self.writer().restart().renew_uncertain(now);
         VersionKeeper::new(self.state, self.cluster).retain_watched_empty_lists(now.monotonic);
@@ -213,6 +222,9 @@ impl<'a> Replicator<'a> {
             }
             PeerPayload::ReplicaAck { attempt, position } => {
                 self.sender().on_ack(node, slot, attempt, position, out);
+                if let Some(owned) = self.cluster.owned_mut(slot) {
+                    owned.note_replicated(self.state.versions.highest());
+                }
             }
             PeerPayload::Causes(hints) => {
                 for hint in hints {
@@ -229,14 +241,43 @@ impl<'a> Replicator<'a> {
                 let memory = &mut self.cluster.memory;
                 memory.on_status(now.monotonic, node, message.incarnation, exceeded_limit);
             }
+            PeerPayload::Deadlines(deadlines) => self.on_deadlines(now, slot, *deadlines),
+            PeerPayload::CopyRequest(service) => self.on_copy_request(now, node, service, out),
             // The fence drops these.
             PeerPayload::RetainedEntries { .. } => {}
-            PeerPayload::ToSession(_) | PeerPayload::ResyncRequest => {
+            PeerPayload::ToSession(_)
+            | PeerPayload::ResyncRequest
+            | PeerPayload::CopyResponse(_) => {
                 debug_assert!(
                     false,
                     "{slot:?}: a message for a session reached the data role"
                 );
             }
+        }
+    }
+
+    /// Stores the deadlines of a slot, unless this node has taken it over already.
+    fn on_deadlines(&mut self, now: Now, slot: Slot, deadlines: SlotDeadlines) {
+        if !self.cluster.is_complete_owner(slot) {
+            self.state
+                .retention
+                .cluster_graces
+                .import(now.monotonic, slot, deadlines);
+        }
+    }
+
+    fn on_copy_request(&self, now: Now, node: NodeId, service: DataInfoId, out: &mut Vec<Effect>) {
+        let table = &self.cluster.table;
+        let slot = table.slot_of(&service);
+        if let Some(incarnation) = table.session(node)
+            && let Some(list) =
+                copies::usable_copy(self.state, self.cluster, now.monotonic, service)
+        {
+            let content = PeerPayload::CopyResponse(Box::new(list));
+            out.push(
+                self.cluster
+                    .to_node(node, incarnation, slot, table.row(slot).epoch, content),
+            );
         }
     }
 
@@ -299,6 +340,7 @@ impl<'a> Replicator<'a> {
             ReplicaUpdate::Duplicate => ack(),
             ReplicaUpdate::Snapshot(steps) => {
                 self.cluster.released.remove(&slot);
+                copies::on_snapshot(self.cluster, now.monotonic, slot);
                 self.replica().replace_slot(now.monotonic, slot, steps);
                 ack()
             }
@@ -419,11 +461,26 @@ impl<'a> Replicator<'a> {
 
     /// Removes the claims of sessions whose grace period has ended.
     fn end_grace_periods(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let expired = self.state.retention.take_expired_sessions(now.monotonic);
-        if !expired.is_empty() {
-            let slots = &self.cluster.complete_slots();
-            let writer = self.writer();
-            GraceHandler { writer, slots }.on_expired(now, expired, out);
+        let retention = &mut self.state.retention;
+        if retention
+            .cluster_timeout()
+            .is_none_or(|at| now.monotonic < at)
+        {
+            return;
+        }
+        let due = retention.cluster_graces.take_due_slots(now.monotonic);
+        if retention.cluster_graces.is_replayed_due(now.monotonic) {
+            let slots = self.cluster.complete_slots();
+            let report = expiry::expire_replayed(&mut self.writer(), now, &slots);
+            if matches!(report, DataReport::RestartGraceExtended { .. }) {
+                self.cluster.unsent_deadlines.extend(slots);
+            }
+            out.push(Effect::Report(report));
+        }
+        for slot in due.unwrap_or_else(|| self.cluster.complete_slots()) {
+            if self.cluster.is_complete_owner(slot) {
+                expiry::expire_sessions(&mut self.writer(), now, slot);
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 
 pub(super) mod deregistration;
 pub(super) mod empty_datums;
+pub(super) mod expiry;
 pub(super) mod graces;
 pub(super) mod protection;
 pub(super) mod restart;
@@ -23,7 +24,7 @@ use super::datum::Datum;
 use super::journal::Journal;
 use super::store::DatumStore;
 use deregistration::DeregisteredClaims;
-use graces::{GraceGroup, GraceLengths, GracePeriods};
+use graces::{GraceLengths, GracePeriods};
 use restart_grace::RestartGrace;
 use withheld::WithheldLists;
 
@@ -35,7 +36,7 @@ pub(super) struct Retention {
     /// The requests for lists, while lists are withheld after a power loss.
     pub(super) withheld: Option<WithheldLists>,
     /// The grace periods of a cluster node.
-    cluster_graces: GracePeriods,
+    pub(super) cluster_graces: GracePeriods,
     pub(super) deregistered: DeregisteredClaims,
     /// How long the publishers of a session node stay listed after it is gone.
     session_grace: Duration,
@@ -168,7 +169,9 @@ impl Retention {
         table: &SlotTable,
         datums: &mut DatumStore,
     ) {
-        self.cluster_graces.cancel_for_live_sessions(table);
+        if previous.sessions() != table.sessions() {
+            self.cluster_graces.prune(now, table);
+        }
         let sessions = previous.sessions().iter();
         for lost in sessions.filter(|it| table.session(it.node) != Some(it.incarnation)) {
             self.cluster_graces.on_lost(now, lost, self.session_grace);
@@ -176,7 +179,7 @@ impl Retention {
         }
     }
 
-    /// Starts the grace periods for a slot that this node has taken over.
+    /// Continues the grace periods in a slot that this node has taken over.
     pub(super) fn on_takeover(
         &mut self,
         now: Instant,
@@ -189,20 +192,12 @@ impl Retention {
             restart: self.return_grace,
         };
         let graces = &mut self.cluster_graces;
-        graces.start_for(now, lengths, table, datums.in_slot(slot));
+        graces.on_takeover(now, slot, lengths, table, datums);
     }
 
     /// When the next grace period of a cluster node ends.
     pub(super) fn cluster_timeout(&self) -> Option<Instant> {
         let next = self.cluster_graces.next_timeout();
         next.filter(|_| !self.is_paused)
-    }
-
-    /// Takes the sessions whose grace period has ended.
-    pub(super) fn take_expired_sessions(&mut self, now: Instant) -> Vec<GraceGroup> {
-        if self.is_paused {
-            return Vec::new();
-        }
-        self.cluster_graces.take_expired(now)
     }
 }

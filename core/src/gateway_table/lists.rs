@@ -5,6 +5,7 @@
 //! acknowledged. A list that comes too early is skipped, and asked for again.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -17,7 +18,7 @@ use crate::model::traffic::ClientTraffic;
 use crate::model::version::DatumVersion;
 use crate::protocol::nacos::InstanceFilter;
 use crate::session::Event;
-use crate::session::core_message::{Barrier, BarrierKind, ListRead, Projection};
+use crate::session::core_message::{Barrier, BarrierKind, Fallback, ListRead, Projection};
 use crate::support::tables::{Seed, SeededMap};
 
 use super::connection::SubscriptionId;
@@ -152,7 +153,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         }
         let number = self.next_number();
         self.connections
-            .send(id, barrier(number, grant, &format, kind));
+            .send(id, barrier(number, grant, &format, kind, Duration::ZERO));
         if let Err(reason) = self.add_subscription(id, number, grant, &name, format.clone()) {
             return self.respond(call, Err(reason.into()));
         }
@@ -310,7 +311,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                 call.floor = Some(DatumVersion::new(0));
             } else {
                 // The request for the version may be lost, or a new owner may have a lower one.
-                let barrier = barrier(number, &call.grant, &call.format, call.kind);
+                let barrier = barrier(number, &call.grant, &call.format, call.kind, waited);
                 self.connections.send(call.connection, barrier);
             }
             // A client that is behind with its pushes gets only first lists.
@@ -392,18 +393,34 @@ impl<H: GatewayHost> GatewayTable<H> {
     }
 }
 
-fn barrier(number: u32, grant: &Grant, format: &ListFormat, kind: ListCallKind) -> Event {
+fn barrier(
+    number: u32,
+    grant: &Grant,
+    format: &ListFormat,
+    kind: ListCallKind,
+    waited: Duration,
+) -> Event {
     let projection = match format {
         ListFormat::Json => Projection::Json,
         ListFormat::Instances(filter) => Projection::Instances(filter.clone()),
     };
     let is_long_poll = kind == ListCallKind::Watch { is_long_poll: true };
+    let fallback = waited
+        .checked_sub(limits::COPY_REQUEST_AFTER)
+        .map(|overdue| {
+            if overdue < limits::LIST_CALL_CHECK_INTERVAL {
+                Fallback::FirstReplica
+            } else {
+                Fallback::AnyCopy
+            }
+        });
     Event::Barrier(Barrier {
         number,
         service: grant.service().clone(),
         kind: BarrierKind::Read(ListRead {
             projection,
             is_long_poll,
+            fallback,
         }),
     })
 }

@@ -14,6 +14,18 @@ pub const CATALOG_MOVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a read waits to receive the changes that the Raft leader has. It then uses the stored
 /// values that its node has.
 pub const CATALOG_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a read waits for a node before it turns to another copy, at each attempt. SDKs wait 3 s, in
+/// which the leader and two copies may be silent. The later attempts are for nodes that are only slow.
+pub const READ_ATTEMPT_TIMEOUTS: [Duration; 3] = [
+    Duration::from_millis(500),
+    Duration::from_millis(1_500),
+    Duration::from_secs(5),
+];
+/// How long other reads prefer other nodes after such a timeout. It outlasts a failover.
+pub const LATE_PEER_TTL: Duration = Duration::from_secs(3);
+/// If a relayed request is unanswered for this long, the next one takes another relay. It is shorter
+/// than the first attempt of a read.
+pub const RELAY_LATE_AFTER: Duration = Duration::from_millis(400);
 /// How often a read that waits checks again.
 pub const CATALOG_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a read occupies the control executor before other tasks run.
@@ -21,7 +33,7 @@ pub const CATALOG_WORK_SLICE: Duration = Duration::from_millis(5);
 /// A node ends a page of services for another node at this size.
 pub const CATALOG_PAGE_BYTES: usize = 512 << 10;
 /// It also ends the page after this time, which is well within the timeout of the other node.
-pub const CATALOG_PAGE_TIME: Duration = Duration::from_millis(500);
+pub const CATALOG_PAGE_TIME: Duration = Duration::from_millis(200);
 /// Up to this many services are looked up one by one instead of scanning all.
 pub const CATALOG_LOOKUPS_MAX: usize = 100;
 /// The instances of a service with at least this many publishers are found by an index of their addresses.

@@ -85,6 +85,11 @@ pub const SLOT_SNAPSHOT_PART_BYTES: usize = 256 << 10;
 /// Maximum number of unconfirmed registrations that a session core retains for its node's replicas.
 /// The owner sends the records of further ones back in full.
 pub const RETAINED_PUTS_MAX: usize = 1 << 14;
+/// A read that has no list after this long asks the slot's first replica. It asks the other nodes that
+/// have the slot at its next check, which is still well within the 2 s that a DNS query waits.
+pub const COPY_REQUEST_AFTER: Duration = Duration::from_secs(1);
+/// How often a session may ask one node for its copy of one list.
+pub const COPY_REQUEST_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of data cores per node.
 pub const CORES_MAX: usize = 256;
 /// How often a node whose memory budget is full tells the owners so. They accept new publishers again

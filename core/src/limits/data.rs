@@ -40,6 +40,11 @@ pub const RESTART_GRACE: Duration = Duration::from_secs(40);
 pub const RESTART_GRACE_MAX: Duration = Duration::from_secs(600);
 /// Minimum number of restored publishers for which the restart grace period may be extended.
 pub const RESTART_GRACE_PUBLISHERS_MIN: usize = 20;
+/// A new owner ends no grace period sooner than this after the takeover. A client may have returned in
+/// time, with its registration still on the way from the previous owner to this one.
+pub const GRACE_AFTER_TAKEOVER_MIN: Duration = Duration::from_secs(2);
+/// How long a shard remembers a deadline that has passed, for the slots that it takes over later.
+pub const PASSED_DEADLINE_TTL: Duration = Duration::from_secs(600);
 /// How long a list may be withheld after a power loss, because its latest changes may be lost.
 pub const WITHHELD_AFTER_POWER_LOSS: Duration = Duration::from_secs(10);
 /// Maximum number of services per turn whose expired publishers are removed or whose withheld lists

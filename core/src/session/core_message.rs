@@ -106,6 +106,17 @@ pub struct ListRead {
     pub projection: Projection,
     /// The client waits for a change, so it is paced like a subscriber.
     pub is_long_poll: bool,
+    /// Set once the client has waited too long for the owner.
+    pub fallback: Option<Fallback>,
+}
+
+/// The nodes whose copy of a list may answer a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fallback {
+    /// It gets a head start, because it has every change that the owner has confirmed.
+    FirstReplica,
+    /// This includes the owner, which may only be waiting for its first replica.
+    AnyCopy,
 }
 
 /// A read without a subscription.

@@ -32,6 +32,7 @@ use crate::limits;
 use crate::machine::Now;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{CoreId, DataInfoId, Name, NodeCore, NodeId};
+use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 use crate::query::topic::Projection;
 use crate::support::tables::Seed;
@@ -40,7 +41,7 @@ use super::connection_side::ConnectionSide;
 use super::context::SessionContext;
 use super::core_message::{CoreMessage, ToHome, ToSocket};
 use super::event::{CenterList, Effect};
-use cluster::{SessionCluster, SessionClusterHandler};
+use cluster::{PeerInput, SessionCluster, SessionClusterHandler};
 use degraded::DegradedHandler;
 use interests::{Interests, ListRules};
 use refreshes::RefreshHandler;
@@ -168,16 +169,7 @@ impl ServiceHandler<'_> {
                     cluster.on_list_answer(&data_info_id);
                     cluster.record_missing(&data_info_id, version, &publishers);
                 }
-                let side = &mut *self.side;
-                let actions = &mut side.interest_actions;
-                side.interests
-                    .on_snapshot(data_info_id.clone(), version, publishers, actions);
-                // The owner may not have applied a recent change yet.
-                if side.refreshes.contains(&data_info_id)
-                    || side.overrides.of(&data_info_id).is_some()
-                {
-                    side.interests.mark_outdated(&data_info_id);
-                }
+                self.set_view(&data_info_id, version, publishers);
             }
             ToSession::Unchanged { data_info_id, .. } => {
                 if let Some(mut cluster) = self.cluster() {
@@ -189,6 +181,26 @@ impl ServiceHandler<'_> {
             }
         }
         self.perform_interest_actions(None);
+    }
+
+    /// Replaces the view of a service, unless it is at least as new.
+    fn set_view(
+        &mut self,
+        service: &DataInfoId,
+        version: DatumVersion,
+        publishers: Vec<Arc<Publisher>>,
+    ) {
+        let side = &mut *self.side;
+        side.interests.on_snapshot(
+            service.clone(),
+            version,
+            publishers,
+            &mut side.interest_actions,
+        );
+        // The owner may not have applied a recent change yet.
+        if side.refreshes.contains(service) || side.overrides.of(service).is_some() {
+            side.interests.mark_outdated(service);
+        }
     }
 
     pub(super) fn on_center_list(&mut self, list: CenterList) {
@@ -308,8 +320,10 @@ impl ServiceHandler<'_> {
     }
 
     pub(super) fn on_peer_message(&mut self, node: NodeId, message: PeerMessage) {
-        if let Some(message) = self.cluster().and_then(|mut it| it.receive(node, message)) {
-            self.on_owner_message(message);
+        match self.cluster().and_then(|mut it| it.receive(node, message)) {
+            Some(PeerInput::FromOwner(message)) => self.on_owner_message(message),
+            Some(PeerInput::Copy(list)) => self.on_copy(*list),
+            None => {}
         }
     }
 

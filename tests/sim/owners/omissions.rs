@@ -70,6 +70,8 @@ pub(crate) enum OmittedRule {
     OnlyFirstReplicaIsWhole,
     /// The publishers of a dead session are removed without a grace period.
     GraceForDeadSessions,
+    /// A replica does not learn when the grace periods in its slot end.
+    DeadlinesReplicated,
     /// An unregistered publisher is protected as if only its connection had ended.
     UnregisteredAtOnce,
     /// When a protection expires, it also removes the client's newer registration.
@@ -164,6 +166,9 @@ impl Observer for OmittingObserver {
             } => match &mut peer_message.content {
                 PeerPayload::ToData(message) => self.omit_from_request(message),
                 PeerPayload::Resync(resync) => self.omit_from_resync(resync),
+                PeerPayload::Deadlines(_) => {
+                    return self.omitted != Some(OmittedRule::DeadlinesReplicated);
+                }
                 _ => self.on_replication(peer_message),
             },
             _ => {}

@@ -64,7 +64,7 @@ impl ProtocolRange {
     /// The versions that this build supports.
     pub const SUPPORTED: Self = Self {
         lowest: 1,
-        highest: 8,
+        highest: 9,
     };
 
     /// Returns the highest version that both ranges contain.

@@ -41,7 +41,10 @@ impl PeerMessage {
             ) => entries
                 .iter()
                 .all(|entry| is_in_slot(&entry.data_info_id) && is_entry_valid(entry)),
+            PeerPayload::CopyRequest(id) => is_in_slot(id),
             PeerPayload::Digests(_)
+            | PeerPayload::Deadlines(_)
+            | PeerPayload::CopyResponse(_)
             | PeerPayload::Causes(_)
             | PeerPayload::ToSession(_)
             | PeerPayload::ResyncRequest

@@ -69,6 +69,7 @@ impl Size {
                 Self::of_lists(&resync.visible) + claims.chain(removed).sum()
             }
             PeerPayload::RecoveryResponse(lists) => Self::of_lists(lists),
+            PeerPayload::CopyResponse(list) => Self::of_lists(std::slice::from_ref(list)),
             _ => Self::default(),
         };
         HEADER + content

@@ -60,6 +60,10 @@ pub(in crate::data) struct ShardCluster {
     roles: Vec<SlotRoles>,
     /// Slots with changes that were not sent to replicas yet.
     pub(super) dirty: BTreeSet<Slot>,
+    /// Slots whose replicas need their deadlines.
+    pub(super) unsent_deadlines: BTreeSet<Slot>,
+    /// Until when the owner of a replicated slot may be withholding lists, because it has recovered them.
+    pub(super) owners_withhold_until: Instant,
     /// Snapshots waiting to be sent.
     pub(super) backlog: SnapshotBacklog,
     /// Messages to sessions that wait behind a list that is being journaled.
@@ -104,6 +108,15 @@ pub(super) struct SlotHandover {
 }
 
 impl SlotRoles {
+    /// Whether this process has the whole slot, as some owner has had it.
+    fn is_whole(&self) -> bool {
+        let is_whole_owner = |it: &Ownership| {
+            it.is_complete() || it.is_resyncing() && (it.was_first_replica || it.had_replica)
+        };
+        self.owned.as_deref().is_some_and(is_whole_owner)
+            || self.replica.as_ref().is_some_and(|it| it.point().is_some())
+    }
+
     /// Whether this process has received the whole slot from an owner.
     pub(super) fn has_replica(&self) -> bool {
         let replica = self.replica.as_ref();
@@ -125,6 +138,8 @@ impl ShardCluster {
             protocols: PeerProtocols::default(),
             roles: (0..slots).map(|_| SlotRoles::default()).collect(),
             dirty: BTreeSet::new(),
+            unsent_deadlines: BTreeSet::new(),
+            owners_withhold_until: Instant::default(),
             backlog: SnapshotBacklog::default(),
             gated: GatedSlots::default(),
             deferred: VecDeque::new(),
@@ -155,13 +170,14 @@ impl ShardCluster {
     /// Whether this shard has received or owns the whole slot of a service.
     pub(in crate::data) fn has_whole_slot(&self, data_info_id: &DataInfoId) -> bool {
         let slot = self.table.slot_of(data_info_id);
-        if !self.is_local(slot) {
-            return false;
-        }
-        let SlotRoles { owned, replica, .. } = self.roles(slot);
-        let owned = owned.as_ref();
-        owned.is_some_and(|it| it.is_complete() || it.was_first_replica && it.is_resyncing())
-            || replica.as_ref().is_some_and(|it| it.progress().is_some())
+        self.is_local(slot) && self.roles(slot).is_whole()
+    }
+
+    /// The slots of this core that it has not wholly received, and does not own.
+    pub(in crate::data) fn lacking_slots(&self) -> Vec<Slot> {
+        self.local_slots()
+            .filter(|&slot| !self.roles(slot).is_whole())
+            .collect()
     }
 
     /// The number of slots that the table makes this shard a replica of, and that have not arrived.
@@ -182,7 +198,8 @@ impl ShardCluster {
 
     /// When replication, a takeover or a grace period next has work.
     pub(in crate::data) fn next_timeout(&self, retention: &Retention) -> Option<Instant> {
-        if !self.dirty.is_empty() || !self.released.is_empty() {
+        if !self.dirty.is_empty() || !self.released.is_empty() || !self.unsent_deadlines.is_empty()
+        {
             return Some(Instant::default());
         }
         let resyncing = self.resyncing.iter();

@@ -64,6 +64,10 @@ pub(super) struct Ownership {
     pub(super) phase: OwnerPhase,
     /// This node was the first replica at the takeover, so it has everything that was ever sent.
     pub(super) was_first_replica: bool,
+    /// This node had received the whole slot before the takeover.
+    pub(super) had_replica: bool,
+    /// The first replica has all lists of the slot up to this version.
+    pub(super) replicated_version: DatumVersion,
     /// When this node learned that it owns the slot.
     pub(super) started_at: Instant,
     /// The point in a predecessor's stream that equals the first position of this one. `None` if
@@ -134,6 +138,8 @@ impl Ownership {
         Self {
             epoch: row.epoch,
             was_first_replica: row.is_clean_takeover,
+            had_replica: has_replica,
+            replicated_version: DatumVersion::UNKNOWN,
             started_at: now,
             base: None,
             own_copy: OwnCopy::AsRecorded,
@@ -252,6 +258,13 @@ impl Ownership {
         }
         self.unreplicated.push(position, to, message);
         None
+    }
+
+    /// Notes the shard's highest version, if the replicas have all changes of the slot.
+    pub(super) fn note_replicated(&mut self, highest: DatumVersion) {
+        if self.streams.is_replicated(self.latest_position()) {
+            self.replicated_version = highest;
+        }
     }
 
     /// Whether a notice waits for a replica.

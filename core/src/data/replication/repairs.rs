@@ -103,7 +103,7 @@ impl<'a> RepairHandler<'a> {
                 let gap = PeerPayload::ReplicaGap(ReplicationGap { attempt });
                 out.push(cluster.to_peer(node, message.slot, message.epoch, gap));
             }
-            PeerPayload::Causes(_) if is_full => {}
+            PeerPayload::Causes(_) | PeerPayload::Deadlines(_) if is_full => {}
             // Bounded by the reserve, which has room for a seal or a query per slot.
             _ if has_reserve => cluster.deferred.push_back((node, message)),
             _ => {}

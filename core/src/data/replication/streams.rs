@@ -23,6 +23,7 @@ use super::dirty::RetainedEntries;
 use super::ownership::{Ownership, ReplicaStream};
 use crate::data::datum::Datum;
 use crate::data::history::ShardHistory;
+use crate::data::retention::graces::GracePeriods;
 use crate::data::store::DatumStore;
 use crate::data::{Effect, ShardState};
 
@@ -31,6 +32,7 @@ pub(super) struct StreamSender<'a> {
     cluster: &'a mut ShardCluster,
     datums: &'a DatumStore,
     tombstones: &'a Tombstones,
+    graces: &'a GracePeriods,
     history: &'a mut ShardHistory,
     /// The queue of datums that need a notice. Deferred notices return to it.
     changed: &'a mut VecDeque<DataInfoId>,
@@ -42,6 +44,7 @@ impl<'a> StreamSender<'a> {
             cluster,
             datums: &state.datums,
             tombstones: &state.tombstones,
+            graces: &state.retention.cluster_graces,
             history: &mut state.history,
             changed: &mut state.outbox.changed,
         }
@@ -49,6 +52,14 @@ impl<'a> StreamSender<'a> {
 
     /// Sends this turn's changes to the replicas, then the snapshots that are due.
     pub(super) fn flush(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        for slot in std::mem::take(&mut self.cluster.unsent_deadlines) {
+            let streams = self
+                .cluster
+                .owned(slot)
+                .into_iter()
+                .flat_map(|it| it.streams.active());
+            self.send_deadlines(now, slot, streams.map(|it| it.node), out);
+        }
         for slot in std::mem::take(&mut self.cluster.dirty) {
             self.send_changes(slot, out);
             self.release_replicated(slot, out);
@@ -59,10 +70,31 @@ impl<'a> StreamSender<'a> {
             };
             let (epoch, through) = (owned.epoch, owned.position());
             if let Some(stream) = owned.streams.mark_snapshot_sent(node) {
+                self.send_deadlines(now, slot, [node], out);
                 let bytes = self.send_snapshot(slot, epoch, through, stream, out);
                 self.cluster
                     .backlog
                     .on_sent(now, node, slot, stream.attempt, bytes);
+            }
+        }
+    }
+
+    /// Sends the deadlines of a slot that this node serves, if it has any.
+    fn send_deadlines(
+        &self,
+        now: Instant,
+        slot: Slot,
+        nodes: impl IntoIterator<Item = NodeId>,
+        out: &mut Vec<Effect>,
+    ) {
+        if let Some(owned) = self.cluster.owned(slot).filter(|it| it.is_complete())
+            && let Some(deadlines) = self
+                .graces
+                .export(now, slot, &self.cluster.table, self.datums)
+        {
+            for node in nodes {
+                let content = PeerPayload::Deadlines(Box::new(deadlines.clone()));
+                out.push(self.cluster.to_peer(node, slot, owned.epoch, content));
             }
         }
     }
@@ -224,6 +256,7 @@ impl<'a> StreamSender<'a> {
             };
             owned.streams.on_resume_sent(resume);
             let content = PeerPayload::Resume(resume);
+            cluster.unsent_deadlines.insert(slot);
             cluster.backlog.retain(slot, |other| other != node);
             out.push(cluster.to_peer(node, slot, epoch, content));
         }

@@ -118,6 +118,7 @@ impl<'a> TakeoverHandler<'a> {
         let has_replica = roles.has_replica();
         let owned = roles.owned.get_or_insert_with(|| {
             let mut owned = Ownership::new(now.monotonic, row, has_replica);
+            owned.replicated_version = self.state.versions.highest();
             if !row.is_clean_takeover {
                 let datums = &self.state.datums;
                 let ids = datums.ids_in_slot(slot).into_iter();
@@ -393,13 +394,17 @@ impl<'a> TakeoverHandler<'a> {
         }
         VersionKeeper::new(self.state, self.cluster).on_takeover(now, slot);
         for data_info_id in self.state.datums.ids_in_slot(slot) {
-            // The holds of the previous owner get a full interval here.
             if let Some(datum) = self.state.datums.get_mut(&data_info_id)
                 && datum.has_held()
             {
+                let inherited = self
+                    .state
+                    .retention
+                    .cluster_graces
+                    .inherited_hold(slot, &data_info_id);
                 self.state
                     .protection
-                    .start_hold(now.monotonic, &data_info_id, datum);
+                    .continue_hold(now.monotonic, inherited, &data_info_id, datum);
             }
         }
         let (state, cluster) = (&mut *self.state, &mut *self.cluster);

@@ -1,37 +1,30 @@
 //! Grace periods in a cluster. Publishers that no live session holds stay listed for a while: the
 //! clients of a failed session node are moving to other nodes, and after a restart of the whole
 //! cluster all clients are reconnecting.
+//!
+//! Moving a slot starts no period again. Each shard times the sessions that it sees leave the table,
+//! and an owner sends the deadlines of a slot to its replicas, which may have started later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::cluster::deadlines::{GraceGroup, ReplayedDeadline, SlotDeadlines, TimeLeft};
 use crate::cluster::slots::{SessionNode, Slot, SlotTable};
-use crate::history::Cause;
 use crate::limits;
-use crate::machine::{Instant, Now};
-use crate::model::names::{Incarnation, NodeId};
+use crate::machine::Instant;
+use crate::model::names::{ClientClass, DataInfoId, Incarnation};
 use crate::model::publisher::Holder;
 
 use crate::data::datum::Datum;
 use crate::data::report::DataReport;
-use crate::data::topology::Topology;
-use crate::data::{Effect, ShardWriter};
-
-/// The claims that share a grace period: those of one kind of client at one incarnation of a session
-/// node. Publishers replayed from a journal are in the group of `Holder::RESTORED`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::data) struct GraceGroup {
-    node: NodeId,
-    incarnation: Incarnation,
-    is_grpc: bool,
-}
+use crate::data::store::DatumStore;
 
 impl GraceGroup {
-    fn of(holder: Holder) -> Self {
+    pub(super) fn of(holder: Holder) -> Self {
         Self {
             node: holder.node,
             incarnation: Incarnation(holder.incarnation),
-            is_grpc: holder.connect_id.is_grpc(),
+            class: holder.connect_id.client_class(),
         }
     }
 
@@ -41,21 +34,36 @@ impl GraceGroup {
 
     /// An operator who has shortened the grace period wants that for all clients.
     fn length(self, configured: Duration) -> Duration {
-        if self.is_grpc && configured >= limits::GRACE {
-            configured.max(limits::NACOS_GRACE_MIN)
+        if configured >= limits::GRACE {
+            configured.max(self.class.grace_min())
         } else {
             configured
         }
     }
 }
 
-/// When the claims of sessions that are down expire.
+/// When the claims without a live session expire.
 #[derive(Debug, Default)]
-pub(super) struct GracePeriods {
-    deadlines: BTreeMap<GraceGroup, Instant>,
+pub(in crate::data) struct GracePeriods {
+    /// The deadlines of the sessions that this shard saw leave the table, also those that have passed.
+    lost: BTreeMap<GraceGroup, Instant>,
+    /// The deadlines from a slot's owner or from its takeover. They take precedence.
+    slots: BTreeMap<Slot, SlotGraces>,
+    /// When to look for expired claims in one slot, or in all.
+    checks: BTreeSet<(Instant, Option<Slot>)>,
     replayed: Option<ReplayedGrace>,
     /// Until when a lost session may return with the claims that it has accepted meanwhile.
     pub(super) return_expected_until: Instant,
+}
+
+/// The deadlines of one slot.
+#[derive(Debug, Default)]
+struct SlotGraces {
+    sessions: Vec<(GraceGroup, Instant)>,
+    replayed: Option<ReplayedGrace>,
+    holds: Vec<(DataInfoId, Instant)>,
+    /// No claim expires earlier. It is not sent to replicas, so repeated moves do not add up.
+    not_before: Instant,
 }
 
 /// How long publishers stay listed without a live session.
@@ -67,166 +75,295 @@ pub(super) struct GraceLengths {
     pub(super) restart: Duration,
 }
 
-/// The grace period of publishers that were replayed from journals and await their clients.
+/// The grace period of publishers that were replayed from journals and await their clients. The slots
+/// of an owner share it, because its extension depends on all of them.
 #[derive(Clone, Copy, Debug)]
 struct ReplayedGrace {
-    /// The number of publishers awaited at the start.
-    awaited: usize,
+    deadline: Instant,
     /// The period is not extended beyond this.
     deadline_max: Instant,
+    /// The number of publishers awaited at the takeovers.
+    awaited: usize,
+    /// The period began at another owner, so `awaited` lacks the publishers that returned there.
+    is_inherited: bool,
+}
+
+/// The publishers in the slots of an owner, when the grace period of the replayed ones is over.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplayedCounts {
+    pub(super) listed: usize,
+    pub(super) missing: usize,
 }
 
 impl GracePeriods {
-    /// Starts a grace period, unless it is running.
-    fn start(&mut self, group: GraceGroup, deadline: Instant) {
-        self.deadlines.entry(group).or_insert(deadline);
-    }
-
     /// Starts the grace periods of a session that has left the table.
     pub(super) fn on_lost(&mut self, now: Instant, session: &SessionNode, grace: Duration) {
         self.return_expected_until = now + limits::MISSING_NODE_TTL;
-        for is_grpc in [false, true] {
+        for class in ClientClass::ALL {
             let group = GraceGroup {
                 node: session.node,
                 incarnation: session.incarnation,
-                is_grpc,
+                class,
             };
-            self.start(group, now + group.length(grace));
+            let deadline = *self.lost.entry(group).or_insert(now + group.length(grace));
+            self.checks.insert((deadline, None));
         }
     }
 
-    /// Starts grace periods for the claims in `datums` whose sessions are not in the table.
-    pub(super) fn start_for<'a>(
+    /// Forgets old deadlines, and those of the sessions in `table`. A session that is up in the same
+    /// incarnation was never down: a cluster that restarted from an older table did not know it yet.
+    pub(super) fn prune(&mut self, now: Instant, table: &SlotTable) {
+        // While grace periods are paused, the deadlines that pass are still needed.
+        let checked_until = self.checks.first().map_or(now, |&(at, _)| at.min(now));
+        let is_recent = |deadline| checked_until.since(deadline) < limits::PASSED_DEADLINE_TTL;
+        self.lost
+            .retain(|group, deadline| group.is_down(table) && is_recent(*deadline));
+        self.slots.retain(|_, slot| {
+            let not_before = slot.not_before;
+            slot.sessions.retain(|&(group, deadline)| {
+                group.is_down(table) && is_recent(deadline.max(not_before))
+            });
+            slot.holds.retain(|&(_, deadline)| is_recent(deadline));
+            slot.replayed.take_if(|it| !is_recent(it.deadline));
+            !slot.sessions.is_empty() || !slot.holds.is_empty() || slot.replayed.is_some()
+        });
+    }
+
+    /// The deadlines that the replicas of a slot need, if there are any.
+    pub(in crate::data) fn export(
+        &self,
+        now: Instant,
+        slot: Slot,
+        table: &SlotTable,
+        datums: &DatumStore,
+    ) -> Option<SlotDeadlines> {
+        let left = |deadline| TimeLeft::until(deadline, now);
+        let mut deadlines = SlotDeadlines::default();
+        if !self.checks.is_empty() {
+            for group in groups_down(slot, table, datums) {
+                deadlines
+                    .sessions
+                    .extend(self.deadline(slot, group).map(|it| (group, left(it))));
+            }
+        }
+        if let Some(replayed) = self.replayed
+            && awaited_count(slot, datums) > 0
+        {
+            deadlines.replayed = Some(ReplayedDeadline {
+                left: left(replayed.deadline),
+                left_max: left(replayed.deadline_max),
+            });
+        }
+        for service in datums.ids_in_slot(slot) {
+            if let Some(deadline) = datums.get(&service).and_then(Datum::held_until) {
+                deadlines.holds.push((service, left(deadline)));
+            }
+        }
+        (deadlines != SlotDeadlines::default()).then_some(deadlines)
+    }
+
+    /// Stores the deadlines that the owner of a slot has sent.
+    pub(in crate::data) fn import(&mut self, now: Instant, slot: Slot, deadlines: SlotDeadlines) {
+        let SlotDeadlines {
+            sessions,
+            replayed,
+            holds,
+        } = deadlines;
+        let graces = SlotGraces {
+            sessions: sessions
+                .into_iter()
+                .map(|(group, left)| (group, left.deadline(now)))
+                .collect(),
+            replayed: replayed.map(|it| ReplayedGrace {
+                deadline: it.left.deadline(now),
+                deadline_max: it.left_max.deadline(now),
+                awaited: 0,
+                is_inherited: true,
+            }),
+            holds: holds
+                .into_iter()
+                .map(|(service, left)| (service, left.deadline(now)))
+                .collect(),
+            not_before: now,
+        };
+        self.slots.insert(slot, graces);
+    }
+
+    /// When the previous owner would have ended the delay of a mass removal.
+    pub(in crate::data) fn inherited_hold(
+        &self,
+        slot: Slot,
+        service: &DataInfoId,
+    ) -> Option<Instant> {
+        let holds = &self.slots.get(&slot)?.holds;
+        holds
+            .iter()
+            .find(|(held, _)| held == service)
+            .map(|&(_, deadline)| deadline)
+    }
+
+    /// Continues the grace periods in a slot that this node has taken over, and starts the unknown ones.
+    pub(super) fn on_takeover(
         &mut self,
         now: Instant,
+        slot: Slot,
         lengths: GraceLengths,
         table: &SlotTable,
-        datums: impl Iterator<Item = &'a Datum>,
+        datums: &DatumStore,
     ) {
-        let (mut down, mut awaited) = (BTreeSet::new(), 0);
-        for datum in datums {
-            awaited += datum.awaited_count as usize;
-            down.extend(datum.claims().map(|claim| GraceGroup::of(claim.holder)));
+        // An owner that may lack updates can attribute a living publisher to a session that its client
+        // left long ago. It also adopts publishers that no earlier deadline was meant for.
+        let is_exact = table.row(slot).is_clean_takeover;
+        let mut graces = SlotGraces {
+            not_before: now + lengths.session.min(limits::GRACE_AFTER_TAKEOVER_MIN),
+            ..SlotGraces::default()
+        };
+        for group in groups_down(slot, table, datums) {
+            let is_adopted = group == GraceGroup::of(Holder::UNKNOWN);
+            let deadline = self
+                .deadline(slot, group)
+                .filter(|&deadline| is_exact || deadline > now && !is_adopted)
+                .unwrap_or(now + group.length(lengths.session));
+            graces.sessions.push((group, deadline));
+            self.checks
+                .insert((deadline.max(graces.not_before), Some(slot)));
         }
-        down.retain(|group| group.is_down(table));
-        down.remove(&GraceGroup::of(Holder::RESTORED));
-        for group in down {
-            self.start(group, now + group.length(lengths.session));
+        let inherited = self
+            .slots
+            .remove(&slot)
+            .filter(|_| is_exact)
+            .and_then(|it| it.replayed);
+        if !graces.sessions.is_empty() {
+            self.slots.insert(slot, graces);
         }
+        let awaited = awaited_count(slot, datums);
         if awaited > 0 {
-            self.start(GraceGroup::of(Holder::RESTORED), now + lengths.restart);
-            let replayed = self.replayed.get_or_insert(ReplayedGrace {
-                awaited: 0,
-                deadline_max: now + lengths.restart.max(limits::RESTART_GRACE_MAX),
-            });
-            replayed.awaited += awaited;
+            self.await_replayed(now, lengths.restart, inherited, awaited);
         }
     }
 
-    /// A session that is up in the same incarnation was never down: a cluster that restarted from
-    /// an older table did not know it yet.
-    pub(super) fn cancel_for_live_sessions(&mut self, table: &SlotTable) {
-        self.deadlines.retain(|group, _| group.is_down(table));
+    fn await_replayed(
+        &mut self,
+        now: Instant,
+        grace: Duration,
+        inherited: Option<ReplayedGrace>,
+        awaited: usize,
+    ) {
+        let fresh = ReplayedGrace {
+            deadline: now + grace,
+            deadline_max: now + grace.max(limits::RESTART_GRACE_MAX),
+            awaited: 0,
+            is_inherited: false,
+        };
+        let replayed = self.replayed.get_or_insert(inherited.unwrap_or(fresh));
+        replayed.awaited += awaited;
+        if let Some(inherited) = inherited {
+            // The owners began their periods at slightly different times, and none may be cut short.
+            let not_before = now + grace.min(limits::GRACE_AFTER_TAKEOVER_MIN);
+            replayed.deadline = replayed.deadline.max(inherited.deadline).max(not_before);
+            replayed.is_inherited = true;
+        }
     }
 
-    /// Whether the session of `holder` is in its grace period.
-    pub(super) fn contains(&self, holder: Holder) -> bool {
-        self.deadlines.contains_key(&GraceGroup::of(holder))
+    fn deadline(&self, slot: Slot, group: GraceGroup) -> Option<Instant> {
+        let of_slot = self
+            .slots
+            .get(&slot)
+            .and_then(|it| it.sessions.iter().find(|(other, _)| *other == group));
+        of_slot
+            .map(|(_, deadline)| deadline)
+            .or_else(|| self.lost.get(&group))
+            .copied()
+    }
+
+    /// Whether the session of `holder` has a grace period in this slot.
+    pub(super) fn contains(&self, slot: Slot, holder: Holder) -> bool {
+        self.deadline(slot, GraceGroup::of(holder)).is_some()
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.deadlines.values().copied().min()
+        let check = self.checks.first().map(|&(at, _)| at);
+        check
+            .into_iter()
+            .chain(self.replayed.map(|it| it.deadline))
+            .min()
     }
 
-    pub(super) fn take_expired(&mut self, now: Instant) -> Vec<GraceGroup> {
-        let expired = self
-            .deadlines
-            .extract_if(.., |_, deadline| *deadline <= now);
-        expired.map(|(session, _)| session).collect()
+    /// Takes the slots in which claims may have expired. `None` stands for all.
+    pub(in crate::data) fn take_due_slots(&mut self, now: Instant) -> Option<Vec<Slot>> {
+        let mut due = Vec::new();
+        while let Some(&(_, slot)) = self.checks.first().filter(|&&(at, _)| at <= now) {
+            self.checks.pop_first();
+            due.push(slot);
+        }
+        due.into_iter().collect()
+    }
+
+    /// The groups whose claims in a slot have expired.
+    pub(super) fn expired_in(&mut self, now: Instant, slot: Slot) -> Vec<GraceGroup> {
+        let of_slot = self.slots.get(&slot);
+        if let Some(graces) = of_slot.filter(|it| now < it.not_before) {
+            self.checks.insert((graces.not_before, Some(slot)));
+            return Vec::new();
+        }
+        of_slot
+            .into_iter()
+            .flat_map(|it| &it.sessions)
+            .map(|&(group, _)| group)
+            .chain(self.lost.keys().copied())
+            .filter(|&group| self.deadline(slot, group).is_some_and(|at| at <= now))
+            .collect()
+    }
+
+    pub(in crate::data) fn is_replayed_due(&self, now: Instant) -> bool {
+        self.replayed.is_some_and(|it| it.deadline <= now)
     }
 
     /// Extends the grace period of replayed publishers if most are missing, which points to a
     /// network fault.
-    fn try_extend(&mut self, now: Instant, grace: Duration, missing: usize) -> Option<DataReport> {
-        let ReplayedGrace {
-            awaited,
-            deadline_max,
-        } = self.replayed?;
+    pub(super) fn try_extend(
+        &mut self,
+        now: Instant,
+        grace: Duration,
+        counts: ReplayedCounts,
+    ) -> Option<DataReport> {
+        let ReplayedCounts { listed, missing } = counts;
+        let replayed = self.replayed.as_mut()?;
+        // The slots may not be those that the period began with.
+        let awaited = if replayed.is_inherited {
+            listed
+        } else {
+            replayed.awaited.min(listed)
+        };
         let is_most_missing =
             awaited >= limits::RESTART_GRACE_PUBLISHERS_MIN && missing * 2 > awaited;
-        if !is_most_missing || now >= deadline_max {
+        if !is_most_missing || now >= replayed.deadline_max {
             return None;
         }
-        self.start(
-            GraceGroup::of(Holder::RESTORED),
-            (now + grace).min(deadline_max),
-        );
+        replayed.deadline = (now + grace).min(replayed.deadline_max);
         Some(DataReport::RestartGraceExtended { missing, awaited })
     }
+
+    /// Ends that grace period, and returns the number of publishers that it awaited.
+    pub(super) fn end_replayed(&mut self) -> usize {
+        self.replayed.take().map_or(0, |it| it.awaited)
+    }
 }
 
-/// Removes the publishers whose grace period has ended.
-pub(in crate::data) struct GraceHandler<'a, T> {
-    pub(in crate::data) writer: ShardWriter<'a, T>,
-    /// The slots in which this shard is the complete owner.
-    pub(in crate::data) slots: &'a [Slot],
+/// The groups with claims in a slot whose sessions are not in the table.
+fn groups_down(slot: Slot, table: &SlotTable, datums: &DatumStore) -> BTreeSet<GraceGroup> {
+    let mut groups = BTreeSet::new();
+    for datum in datums.in_slot(slot) {
+        groups.extend(datum.claims().map(|claim| GraceGroup::of(claim.holder)));
+    }
+    groups.retain(|group| group.is_down(table));
+    groups.remove(&GraceGroup::of(Holder::RESTORED));
+    groups
 }
 
-impl<T: Topology> GraceHandler<'_, T> {
-    /// Removes the claims of the `expired` sessions.
-    pub(in crate::data) fn on_expired(
-        &mut self,
-        now: Now,
-        mut expired: Vec<GraceGroup>,
-        out: &mut Vec<Effect>,
-    ) {
-        let replayed = GraceGroup::of(Holder::RESTORED);
-        if expired.contains(&replayed) {
-            out.push(Effect::Report(self.expire_replayed(now)));
-            expired.retain(|session| *session != replayed);
-        }
-        for &slot in self.slots {
-            let is_expired = |holder: Holder| expired.contains(&GraceGroup::of(holder));
-            let removals = self
-                .writer
-                .state
-                .datums
-                .removals_in(slot, is_expired, false);
-            for (data_info_id, register_id, removal) in removals {
-                let (writer, cause) = (&mut self.writer, Cause::GraceExpired);
-                writer.remove(now, data_info_id, register_id, &removal, cause);
-            }
-        }
-    }
-
-    /// Removes the replayed publishers that have not come back, or extends their grace period.
-    fn expire_replayed(&mut self, now: Now) -> DataReport {
-        let state = &mut *self.writer.state;
-        let mut missing = Vec::new();
-        for data_info_id in self
-            .slots
-            .iter()
-            .flat_map(|&it| state.datums.ids_in_slot(it))
-        {
-            let datum = state.datums.get(&data_info_id);
-            let awaited = datum.into_iter().flat_map(Datum::awaited);
-            let awaited: Vec<_> = awaited.map(|it| it.register_id.clone()).collect();
-            if !awaited.is_empty() {
-                missing.push((data_info_id, awaited));
-            }
-        }
-        let removed = missing.iter().map(|(_, awaited)| awaited.len()).sum();
-        let grace = state.retention.return_grace;
-        let graces = &mut state.retention.cluster_graces;
-        if let Some(report) = graces.try_extend(now.monotonic, grace, removed) {
-            return report;
-        }
-        let awaited = graces.replayed.take().map_or(removed, |it| it.awaited);
-        for (data_info_id, register_ids) in missing {
-            self.writer
-                .restart()
-                .remove_all(now, &data_info_id, register_ids, Cause::GraceExpired);
-        }
-        DataReport::RestartGraceEnded { removed, awaited }
-    }
+fn awaited_count(slot: Slot, datums: &DatumStore) -> usize {
+    datums
+        .in_slot(slot)
+        .map(|it| it.awaited_count as usize)
+        .sum()
 }

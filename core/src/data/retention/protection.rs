@@ -28,6 +28,8 @@ pub(in crate::data) struct ListProtection {
     interval: Duration,
     /// Datums with held publishers, by the end of the hold.
     holds: BTreeSet<(Instant, DataInfoId)>,
+    /// The datums whose hold began in this turn. Their replicas need the deadline.
+    pub(in crate::data) started: Vec<DataInfoId>,
 }
 
 impl ListProtection {
@@ -62,19 +64,26 @@ impl ListProtection {
         if (listed - 1) * 2 >= datum.peak_len as usize {
             return false;
         }
-        self.start_hold(now, data_info_id, datum);
+        self.hold_until(now + self.interval, data_info_id, datum);
+        self.started.push(data_info_id.clone());
         stats.lists_protected += 1;
         true
     }
 
-    /// Keeps the held publishers of a datum listed for a full interval from `now`.
-    pub(in crate::data) fn start_hold(
+    /// Continues a hold of the previous owner. It gets a full interval if its deadline is unknown.
+    pub(in crate::data) fn continue_hold(
         &mut self,
         now: Instant,
+        inherited: Option<Instant>,
         data_info_id: &DataInfoId,
         datum: &mut Datum,
     ) {
-        let deadline = now + self.interval;
+        let not_before = now + self.interval.min(limits::GRACE_AFTER_TAKEOVER_MIN);
+        let deadline = inherited.map_or(now + self.interval, |it| it.max(not_before));
+        self.hold_until(deadline, data_info_id, datum);
+    }
+
+    fn hold_until(&mut self, deadline: Instant, data_info_id: &DataInfoId, datum: &mut Datum) {
         datum.hold_until(deadline);
         self.holds.insert((deadline, data_info_id.clone()));
     }
@@ -91,6 +100,7 @@ impl ListProtection {
 
 /// Ends the expired holds, which removes the publishers that have not come back.
 pub(in crate::data) fn end_holds(writer: &mut ShardWriter<'_, impl Topology>, now: Now) {
+    writer.state.protection.started.clear();
     for _ in 0..limits::SERVICES_SETTLED_PER_TURN {
         let Some((deadline, data_info_id)) = writer.state.protection.pop_expired(now.monotonic)
         else {

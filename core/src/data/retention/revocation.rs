@@ -21,8 +21,9 @@ pub(in crate::data) fn revoke<T: Topology>(
         return;
     }
     for (service, datum) in writer.state.datums.iter() {
+        let slot = writer.topology.slot_of(service);
         let claims = datum.claims().filter(|it| {
-            (it.awaits_client() || graces.contains(it.holder))
+            (it.awaits_client() || slot.is_some_and(|slot| graces.contains(slot, it.holder)))
                 && writer.topology.may_remove(service)
                 && change.ends_publisher(&it.register_id, service)
         });

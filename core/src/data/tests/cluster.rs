@@ -5,6 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+mod copies;
+mod deadlines;
 mod history;
 mod invalid;
 mod lost_copies;
@@ -26,7 +28,7 @@ use crate::cluster::slots::{
 };
 use crate::data::journal::Journal;
 use crate::data::journal::replay::ReplayedService;
-use crate::data::{Data, Effect, Event, OwnerReport, ShardIdentity};
+use crate::data::{Data, DataReport, Effect, Event, OwnerReport, ShardIdentity};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
 use crate::model::names::{CoreId, Incarnation, NodeCore, NodeId, RegisterId};
@@ -185,7 +187,9 @@ impl TestDataNodes {
                     };
                     self.handle(node, done);
                 }
-                Effect::Report(crate::data::report::DataReport::RestartGraceEnded { .. }) => {}
+                Effect::Report(
+                    DataReport::RestartGraceEnded { .. } | DataReport::RestartGraceExtended { .. },
+                ) => {}
                 effect => panic!("there is no disk: {effect:?}"),
             }
         }

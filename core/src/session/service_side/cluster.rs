@@ -17,7 +17,7 @@ use crate::cluster::exchange::{DatumChange, ToData, ToSession};
 use crate::cluster::fence::{Fence, FenceVerdict};
 use crate::cluster::peer_message::{PeerMessage, PeerPayload, RetainedPuts};
 use crate::cluster::resend;
-use crate::cluster::resync::{self, Resync};
+use crate::cluster::resync::{self, Resync, VisibleList};
 use crate::cluster::slots::{Epoch, Slot, SlotTable, TableVersion};
 use crate::history::CauseHint;
 use crate::limits;
@@ -28,6 +28,7 @@ use crate::model::publisher::{Precedence, Publisher};
 use crate::model::tombstones::Tombstones;
 use crate::model::version::DatumVersion;
 use crate::session::context::SessionContext;
+use crate::session::core_message::Fallback;
 use crate::session::event::Effect;
 use crate::stats::Stats;
 use crate::support::tables::Seed;
@@ -70,6 +71,13 @@ pub(super) struct InstalledTable {
     pub(super) restarted: BTreeSet<Slot>,
     /// The messages that waited for a newer table.
     pub(super) released: VecDeque<(NodeId, PeerMessage)>,
+}
+
+/// A message for the service side that has passed the fence.
+pub(super) enum PeerInput {
+    FromOwner(ToSession),
+    /// A list from any node that has its slot.
+    Copy(Box<VisibleList>),
 }
 
 /// Borrows the cluster state for one event. It only reads registrations and interests.
@@ -186,9 +194,9 @@ impl SessionClusterHandler<'_> {
         slots
     }
 
-    /// Checks a peer message against the table. Returns its content if it is a current message from
-    /// the owner of a service.
-    pub(super) fn receive(&mut self, node: NodeId, message: PeerMessage) -> Option<ToSession> {
+    /// Checks a peer message against the table. Returns its content if it is a current message
+    /// about a service.
+    pub(super) fn receive(&mut self, node: NodeId, message: PeerMessage) -> Option<PeerInput> {
         let identity = &self.context.identity;
         let fence = Fence {
             table: &self.cluster.table,
@@ -203,8 +211,9 @@ impl SessionClusterHandler<'_> {
                     }
                     let newest = &mut self.cluster.owner_table_version;
                     *newest = message.table_version.max(*newest);
-                    return Some(content);
+                    return Some(PeerInput::FromOwner(content));
                 }
+                PeerPayload::CopyResponse(list) => return Some(PeerInput::Copy(list)),
                 PeerPayload::ResyncRequest => {
                     self.cluster.resyncs_due.insert(message.slot);
                 }
@@ -283,6 +292,30 @@ impl SessionClusterHandler<'_> {
             timeout: self.cluster.resend_after(self.context, id),
         };
         self.cluster.list_requests.admit(self.now, id, request)
+    }
+
+    /// Asks for copies of a list that its owner has not sent.
+    pub(super) fn request_copies(&mut self, id: &DataInfoId, fallback: Fallback) {
+        let SessionCluster {
+            table,
+            list_requests,
+            ..
+        } = &mut *self.cluster;
+        let slot = table.slot_of(id);
+        let row = table.row(slot);
+        for node in row.holders() {
+            let is_due = fallback == Fallback::AnyCopy || row.first_replica == Some(node);
+            if is_due && list_requests.admit_copy(self.now, id, node) {
+                let message = Box::new(PeerMessage {
+                    slot,
+                    epoch: row.epoch,
+                    incarnation: Incarnation(self.context.identity.incarnation),
+                    table_version: table.version(),
+                    content: PeerPayload::CopyRequest(id.clone()),
+                });
+                self.out.push(Effect::ToNode { node, message });
+            }
+        }
     }
 
     /// The owner has answered a request for a list.

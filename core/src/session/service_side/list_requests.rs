@@ -27,6 +27,8 @@ struct ServiceRequests {
     asks_for_list: bool,
     /// The highest version that the owner was asked to exceed.
     asks_above: Option<DatumVersion>,
+    /// When each node was last asked for its copy.
+    copy_requests: BTreeMap<NodeId, Instant>,
 }
 
 /// A request that is about to be sent.
@@ -46,6 +48,7 @@ impl ListRequests {
             sent_at: now,
             asks_for_list: false,
             asks_above: None,
+            copy_requests: BTreeMap::new(),
         };
         let earlier = self.services.entry(id.clone()).or_insert_with(none);
         let late_answer = self.late_answers.get(&request.owner).copied();
@@ -60,6 +63,21 @@ impl ListRequests {
         is_higher
     }
 
+    /// Records a request for a node's copy. Returns false if one is under way, or the owner owes no list.
+    pub(super) fn admit_copy(&mut self, now: Instant, id: &DataInfoId, node: NodeId) -> bool {
+        let Some(requests) = self.services.get_mut(id) else {
+            return false;
+        };
+        let is_due = requests
+            .copy_requests
+            .get(&node)
+            .is_none_or(|&at| now.since(at) >= limits::COPY_REQUEST_INTERVAL);
+        if is_due {
+            requests.copy_requests.insert(node, now);
+        }
+        is_due
+    }
+
     /// The owner has answered.
     pub(super) fn on_answer(&mut self, now: Instant, id: &DataInfoId, owner: NodeId) {
         let answered = self.services.remove(id);
@@ -70,7 +88,7 @@ impl ListRequests {
         }
     }
 
-    /// The session has cancelled its interest, so the owner may not answer.
+    /// Forgets the requests for a service, because the session cancels or replaces them.
     pub(super) fn cancel(&mut self, id: &DataInfoId) {
         self.services.remove(id);
     }

@@ -3,10 +3,14 @@
 //! An owner confirms a change before it sends the new list, which waits for the journal. So the first read
 //! after a write asks the owner for its version. A service that is not watched needs no such request, because
 //! its list is requested after the write.
+//!
+//! A client waits less long than a failover can take. If the owner does not send the first list of a service,
+//! the session therefore starts with the copy of a replica.
 
 use std::collections::BTreeMap;
 
 use crate::cluster::exchange::{ToData, Token};
+use crate::cluster::resync::VisibleList;
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{CoreId, DataInfoId};
@@ -95,6 +99,13 @@ impl ServiceHandler<'_> {
         } = barrier;
         let now = self.now.monotonic;
         self.side.reads.used_since.get_or_insert(now);
+        if let BarrierKind::Read(read) = &kind
+            && let Some(fallback) = read.fallback
+            && self.side.interests.shown(&service).is_none()
+            && let Some(mut cluster) = self.cluster()
+        {
+            cluster.request_copies(&service, fallback);
+        }
         // A degraded list shows a change before its client is answered.
         let follows_owner = self.side.interests.is_watched(&service)
             && !self.side.degraded.slots.contains(&service);
@@ -144,6 +155,30 @@ impl ServiceHandler<'_> {
             data_info_id: service,
             token,
         });
+    }
+
+    /// Takes a replica's copy as the view, unless a list has arrived meanwhile.
+    pub(super) fn on_copy(&mut self, list: VisibleList) {
+        let VisibleList {
+            data_info_id: service,
+            version,
+            publishers,
+        } = list;
+        let side = &mut *self.side;
+        if !side.interests.is_watched(&service) || side.interests.version(&service).is_some() {
+            return;
+        }
+        // The copy may be ahead of the next owner, which must learn its version in order to exceed it.
+        if version > DatumVersion::UNKNOWN
+            && let Some(cluster) = &mut side.cluster
+        {
+            cluster.list_requests.cancel(&service);
+        }
+        self.set_view(&service, version, publishers);
+        let now = self.now.monotonic;
+        let (interests, actions) = self.interests_in(None);
+        interests.send_interest(now, service, actions);
+        self.perform_interest_actions(None);
     }
 
     pub(super) fn on_version(&mut self, service: &DataInfoId, token: Token, version: DatumVersion) {

@@ -1,6 +1,7 @@
 //! Degraded mode: what an isolated node serves, and how it returns to the owner's lists.
 
 mod cluster;
+mod copies;
 mod failovers;
 mod memory;
 mod overrides;

@@ -19,7 +19,7 @@ fn three_copies() -> TestDataNodes {
     nodes
 }
 
-fn hand_over(nodes: &mut TestDataNodes) {
+pub(super) fn hand_over(nodes: &mut TestDataNodes) {
     nodes.commit(&ALL, |row| {
         let former = row.owner;
         row.owner = row.first_replica.expect("the slot has one");

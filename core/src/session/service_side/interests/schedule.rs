@@ -252,6 +252,7 @@ mod tests {
             let read = ListRead {
                 projection: Projection::Json,
                 is_long_poll: false,
+                fallback: None,
             };
             interests.on_read(
                 start,

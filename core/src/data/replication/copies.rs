@@ -1,0 +1,56 @@
+//! Decides whether this shard's copy of a list may answer a read that the owner has left waiting.
+//!
+//! The copy keeps its version, so it must be a whole list that an owner has replicated.
+
+use crate::cluster::resync::VisibleList;
+use crate::cluster::slots::Slot;
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::names::DataInfoId;
+use crate::model::version::DatumVersion;
+
+use super::cluster::ShardCluster;
+use crate::data::ShardState;
+use crate::data::datum::Datum;
+use crate::data::topology::Topology;
+
+/// The list of a service, unless it may be partial or unconfirmed.
+pub(super) fn usable_copy(
+    state: &ShardState,
+    cluster: &ShardCluster,
+    now: Instant,
+    service: DataInfoId,
+) -> Option<VisibleList> {
+    if !cluster.has_whole_slot(&service) || cluster.may_be_outdated(&service) {
+        return None;
+    }
+    let datum = state.datums.get(&service);
+    let version = datum.map_or(DatumVersion::UNKNOWN, Datum::version);
+    // An owner whose first replica is silent may have been replaced. Its own changes would then outrank
+    // the lists of its successor.
+    let owned = cluster.owned(cluster.table.slot_of(&service));
+    if owned.is_some_and(|it| version > it.replicated_version) {
+        return None;
+    }
+    let is_recovering = state.retention.withheld.is_some() || now < cluster.owners_withhold_until;
+    if is_recovering && datum.is_none_or(|it| it.awaited_count > 0 || it.publishers().is_empty()) {
+        return None;
+    }
+    Some(VisibleList {
+        data_info_id: service,
+        version,
+        publishers: datum
+            .into_iter()
+            .flat_map(|it| it.publishers().iter())
+            .cloned()
+            .collect(),
+    })
+}
+
+/// Notes a slot that its owner has recovered. A replica does not know whether that was after a power
+/// loss, and must not reveal the lists that the owner withholds then.
+pub(super) fn on_snapshot(cluster: &mut ShardCluster, now: Instant, slot: Slot) {
+    if !cluster.table.row(slot).is_clean_takeover {
+        cluster.owners_withhold_until = now + limits::WITHHELD_AFTER_POWER_LOSS;
+    }
+}

@@ -1,0 +1,72 @@
+//! Removes the publishers whose grace period in a cluster has ended.
+
+use crate::cluster::deadlines::GraceGroup;
+use crate::cluster::slots::Slot;
+use crate::history::Cause;
+use crate::machine::Now;
+
+use super::graces::ReplayedCounts;
+use crate::data::ShardWriter;
+use crate::data::report::DataReport;
+use crate::data::topology::Topology;
+
+/// Removes the expired claims of lost sessions from a slot that this shard serves.
+pub(in crate::data) fn expire_sessions(
+    writer: &mut ShardWriter<'_, impl Topology>,
+    now: Now,
+    slot: Slot,
+) {
+    let state = &mut *writer.state;
+    let expired = state
+        .retention
+        .cluster_graces
+        .expired_in(now.monotonic, slot);
+    if expired.is_empty() {
+        return;
+    }
+    let is_expired = |holder| expired.contains(&GraceGroup::of(holder));
+    for (service, register_id, removal) in state.datums.removals_in(slot, is_expired, false) {
+        writer.remove(now, service, register_id, &removal, Cause::GraceExpired);
+    }
+}
+
+/// Removes the replayed publishers that have not come back, or extends their grace period. `slots` are
+/// all that this shard serves.
+pub(in crate::data) fn expire_replayed(
+    writer: &mut ShardWriter<'_, impl Topology>,
+    now: Now,
+    slots: &[Slot],
+) -> DataReport {
+    let state = &mut *writer.state;
+    let mut counts = ReplayedCounts {
+        listed: 0,
+        missing: 0,
+    };
+    let mut missing = Vec::new();
+    for service in slots.iter().flat_map(|&it| state.datums.ids_in_slot(it)) {
+        let Some(datum) = state.datums.get(&service) else {
+            continue;
+        };
+        let awaited: Vec<_> = datum.awaited().map(|it| it.register_id.clone()).collect();
+        counts.listed += datum.publishers().len();
+        counts.missing += awaited.len();
+        if !awaited.is_empty() {
+            missing.push((service, awaited));
+        }
+    }
+    let grace = state.retention.return_grace;
+    let graces = &mut state.retention.cluster_graces;
+    if let Some(report) = graces.try_extend(now.monotonic, grace, counts) {
+        return report;
+    }
+    let awaited = graces.end_replayed();
+    for (service, register_ids) in missing {
+        writer
+            .restart()
+            .remove_all(now, &service, register_ids, Cause::GraceExpired);
+    }
+    DataReport::RestartGraceEnded {
+        removed: counts.missing,
+        awaited,
+    }
+}

@@ -1,0 +1,179 @@
+//! Moving a slot extends no deadline, and drops no publisher whose client has returned.
+
+use super::moves::hand_over;
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+const STEP: Duration = Duration::from_millis(100);
+const HOLD: Duration = Duration::from_secs(30);
+
+fn new_shard() -> Data {
+    Data::new(Seed(1), DatumVersion::UNKNOWN, Journal::off()).with_protection(HOLD)
+}
+
+fn run_for(nodes: &mut TestDataNodes, time: Duration) {
+    let end = nodes.now.monotonic + time;
+    nodes.deliver();
+    while nodes.now.monotonic < end {
+        nodes.now.monotonic = nodes.now.monotonic + STEP;
+        nodes.deliver();
+    }
+}
+
+/// Replaces the first replica with a process that knows nothing, and lets it catch up for a second.
+fn restart_replica(nodes: &mut TestDataNodes) {
+    let replica = nodes.row.first_replica.expect("the slot has one");
+    let incarnation = Incarnation(100 + nodes.table_version);
+    nodes.incarnations.retain(|(node, _)| *node != replica);
+    nodes.incarnations.push((replica, incarnation));
+    nodes.commit(&[nodes.row.owner], |row| row.handoff_from = None);
+    *nodes.data_mut(replica) = new_shard();
+    nodes.join(replica, incarnation);
+    run_for(nodes, SECOND);
+}
+
+/// Moves the slot to a restarted node three times, in nine seconds.
+fn roll(nodes: &mut TestDataNodes) {
+    for _ in 0..3 {
+        restart_replica(nodes);
+        hand_over(nodes);
+        run_for(nodes, 2 * SECOND);
+    }
+}
+
+#[track_caller]
+fn assert_shrinks_at(nodes: &mut TestDataNodes, deadline: Instant, before: usize, after: usize) {
+    run_for(nodes, deadline.since(nodes.now.monotonic + STEP));
+    assert_eq!(nodes.stored(nodes.row.owner).len(), before);
+    run_for(nodes, STEP);
+    assert_eq!(nodes.stored(nodes.row.owner).len(), after);
+}
+
+/// The session of `C` has just been lost with two publishers. Also returns the end of their grace period.
+fn with_lost_session() -> (TestDataNodes, Instant) {
+    let mut nodes = TestDataNodes::new();
+    nodes.put(C, A, "p", 1);
+    nodes.put(C, A, "q", 1);
+    nodes.deliver();
+    nodes.incarnations.retain(|(node, _)| *node != C);
+    nodes.commit(&ALL, |_| {});
+    let deadline = nodes.now.monotonic + limits::GRACE;
+    (nodes, deadline)
+}
+
+/// `A` has just recovered 60 publishers, of which some have returned through `C`.
+fn with_replayed(returned: usize) -> TestDataNodes {
+    let mut nodes = TestDataNodes::new();
+    let all = || (0..60).map(|number| published(C, &format!("p{number:02}"), 1));
+    let service = ReplayedService {
+        data_info_id: id("s"),
+        version: DatumVersion::new(8),
+        publishers: all()
+            .map(|it| {
+                Arc::new(Publisher {
+                    holder: Holder::RESTORED,
+                    ..it
+                })
+            })
+            .collect(),
+    };
+    nodes.shards[0] = new_shard();
+    nodes.shards[0].recover(nodes.now.monotonic, limits::RESTART_GRACE, vec![service]);
+    nodes.join(A, INCARNATION);
+    for session in ALL {
+        nodes.resync(session, Vec::new());
+    }
+    nodes.resync(C, all().take(returned).collect());
+    nodes
+}
+
+#[test]
+fn a_rolling_restart_does_not_extend_the_grace_period_of_a_lost_session() {
+    let (mut nodes, deadline) = with_lost_session();
+
+    roll(&mut nodes);
+
+    assert_shrinks_at(&mut nodes, deadline, 2, 0);
+}
+
+#[test]
+fn a_failover_to_a_restarted_replica_does_not_extend_it() {
+    let (mut nodes, deadline) = with_lost_session();
+    restart_replica(&mut nodes);
+
+    nodes.a_is_down(&[B]);
+    nodes.resync(B, Vec::new());
+
+    assert_shrinks_at(&mut nodes, deadline, 2, 0);
+}
+
+#[test]
+fn a_deadline_that_passes_during_a_move_waits_only_for_the_registrations_under_way() {
+    let (mut nodes, deadline) = with_lost_session();
+    hand_over(&mut nodes);
+    nodes.now.monotonic = deadline;
+    run_for(&mut nodes, SECOND);
+
+    nodes.put(B, B, "p", 1);
+
+    assert_shrinks_at(
+        &mut nodes,
+        deadline + limits::GRACE_AFTER_TAKEOVER_MIN,
+        2,
+        1,
+    );
+    assert_eq!(nodes.stored(B), ["p"]);
+}
+
+#[test]
+fn an_owner_that_may_lack_updates_does_not_apply_a_deadline_that_has_passed() {
+    let (mut nodes, deadline) = with_lost_session();
+    // For all that `B` knows, the clients have moved to `A`.
+    nodes.now.monotonic = deadline + SECOND;
+    nodes.row.is_clean_takeover = false;
+
+    nodes.a_is_down(&[B]);
+    nodes.resync(B, Vec::new());
+
+    assert_shrinks_at(&mut nodes, deadline + SECOND + limits::GRACE, 2, 0);
+}
+
+#[test]
+fn a_rolling_restart_does_not_extend_the_grace_period_of_replayed_publishers() {
+    let mut nodes = with_replayed(35);
+    let deadline = nodes.now.monotonic + limits::RESTART_GRACE;
+
+    roll(&mut nodes);
+
+    assert_shrinks_at(&mut nodes, deadline, 60, 35);
+}
+
+#[test]
+fn a_new_owner_waits_until_the_same_limit_while_most_replayed_publishers_are_missing() {
+    let mut nodes = with_replayed(5);
+    let deadline = nodes.now.monotonic + limits::RESTART_GRACE_MAX;
+
+    roll(&mut nodes);
+
+    assert_shrinks_at(&mut nodes, deadline, 60, 5);
+}
+
+#[test]
+fn moves_do_not_extend_the_delay_of_a_mass_removal() {
+    let mut nodes = TestDataNodes::new();
+    nodes.shards = nodes
+        .shards
+        .drain(..)
+        .map(|it| it.with_protection(HOLD))
+        .collect();
+    nodes.put(C, A, "p", 1);
+    nodes.close(C, "p", 1);
+    let deadline = nodes.now.monotonic + HOLD;
+    run_for(&mut nodes, SECOND);
+
+    hand_over(&mut nodes);
+    nodes.deliver();
+    roll(&mut nodes);
+
+    assert_shrinks_at(&mut nodes, deadline, 1, 0);
+}

@@ -1,0 +1,100 @@
+//! The first list of a service comes from a copy while its owner cannot send it.
+
+use super::cluster::Client;
+use super::*;
+use crate::cluster::slots::{SlotFollower, TableVersion};
+use crate::model::names::NodeId;
+use crate::session::Event;
+use crate::session::core_message::{Barrier, BarrierKind, Fallback, ListRead, Projection};
+use crate::session::tests::node::service;
+
+/// `B` owns a list with one publisher. `C` is the first replica, and `A` may follow.
+fn published(has_follower: bool) -> (TestCluster, Client) {
+    let mut row = replicated(B, C);
+    row.followers.extend(has_follower.then_some(SlotFollower {
+        node: A,
+        since: TableVersion::default(),
+        is_learner: false,
+    }));
+    let mut cluster = TestCluster::new(row);
+    let provider = cluster.open(B);
+    cluster.publish(provider, "p", 1);
+    (cluster, provider)
+}
+
+fn read(cluster: &mut TestCluster, node: NodeId, fallback: Option<Fallback>) {
+    let kind = BarrierKind::Read(ListRead {
+        projection: Projection::Json,
+        is_long_poll: false,
+        fallback,
+    });
+    cluster.send(
+        node,
+        Event::Barrier(Barrier {
+            number: 1,
+            service: service("s"),
+            kind,
+        }),
+    );
+}
+
+#[test]
+fn the_first_replica_answers_for_a_silent_owner_whose_changes_follow_later() {
+    for node in [A, C] {
+        let (mut cluster, provider) = published(false);
+        cluster.cut(B);
+        let reader = cluster.subscribe(node);
+        read(&mut cluster, node, None);
+        assert!(cluster.history(reader).is_empty());
+
+        read(&mut cluster, node, Some(Fallback::FirstReplica));
+        assert_eq!(cluster.list(reader), ["p"]);
+        assert_eq!(cluster.version(reader), cluster.owner_version());
+
+        cluster.reconnect(B);
+        cluster.publish(provider, "q", 1);
+        assert_eq!(cluster.list(reader), ["p", "q"]);
+        assert_eq!(cluster.history(reader).len(), 2);
+    }
+}
+
+#[test]
+fn a_follower_answers_if_the_first_replica_is_silent_too() {
+    let (mut cluster, _) = published(true);
+    cluster.cut(A);
+    let reader = cluster.subscribe(A);
+    read(&mut cluster, A, Some(Fallback::FirstReplica));
+    assert!(cluster.history(reader).is_empty());
+
+    read(&mut cluster, A, Some(Fallback::AnyCopy));
+
+    assert_eq!(cluster.list(reader), ["p"]);
+}
+
+#[test]
+fn a_node_that_reaches_no_copy_sends_no_list() {
+    let (mut cluster, _) = published(false);
+    cluster.cut(A);
+    let reader = cluster.subscribe(A);
+
+    read(&mut cluster, A, Some(Fallback::AnyCopy));
+
+    assert!(cluster.history(reader).is_empty());
+}
+
+#[test]
+fn an_owner_without_its_first_replica_answers_only_with_a_replicated_list() {
+    // The first registration only moves a provider to another connection.
+    for (id, list_count) in [("p", 1), ("q", 0)] {
+        let (mut cluster, _) = published(false);
+        cluster.cut(B);
+        let provider = cluster.open(B);
+        cluster.publish(provider, id, 1);
+        let reader = cluster.subscribe(B);
+        assert!(cluster.history(reader).is_empty());
+
+        read(&mut cluster, B, Some(Fallback::AnyCopy));
+
+        assert_eq!(cluster.history(reader).len(), list_count, "{id}");
+    }
+}
