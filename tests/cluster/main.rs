@@ -50,6 +50,7 @@ mod overrides;
 mod placement;
 mod proxies;
 mod pushes;
+mod reads;
 mod refused_commands;
 mod releases;
 mod replication;

@@ -29,11 +29,10 @@ use rollcall_core::query::names::NameQuery;
 use rollcall_meta::database::encode;
 
 use super::node::AdminNode;
-use super::peer_query::CatalogPeerQuery;
-use super::service_names;
-use context::Context;
+use super::peer_query::{CatalogPeerQuery, ScanFilter};
+use context::{Context, Pacer};
 
-pub(crate) use scan::remote_publishers;
+pub(crate) use scan::{has_all_slots, remote_publishers};
 
 /// Answers a tool's request.
 pub async fn answer(
@@ -104,13 +103,23 @@ pub async fn group_names(
             names: names.collect(),
         });
     }
-    let published = service_names(Rc::clone(&node), of.clone()).await?;
     let is_in_group =
         |id: &DataInfoId| (id.instance_id(), id.group()) == (of.instance_id(), of.group());
+    let filter = ScanFilter {
+        instance_id: Some(of.instance_id().to_owned()),
+        data_id: None,
+    };
+    let published = scan::published(&Pacer::new(&*node), filter, &is_in_group)
+        .await
+        .ok()?;
     let created = scan::created(&*node).into_iter().filter(is_in_group);
     let created = created.map(|id| (id.data_id().to_owned(), false));
     let mut names: BTreeMap<_, _> = created.collect();
-    names.append(&mut published.into_iter().map(|name| (name, true)).collect());
+    names.extend(
+        published
+            .keys()
+            .map(|name| (name.0.data_id().to_owned(), true)),
+    );
     Some(GroupNames {
         count: names.len(),
         names: names.into_iter().collect(),

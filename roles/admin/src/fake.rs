@@ -26,6 +26,7 @@ use rollcall_core::query::{
 use rollcall_core::stats::Stats;
 use rollcall_meta::raft::{LatencyTotals, RecoveryPoint};
 
+use super::late_peers::LatePeers;
 use super::node::{
     AdminNode, ClusterFacts, DiscoveryPreference, LargeResponsePermit, NodeFacts, NodePhase,
     Pending, ProposalError, ProposalOutcome, QueryError, Roles,
@@ -63,6 +64,7 @@ pub(super) struct FakeNode {
     /// The number of calls to `yield_now`.
     pub(super) yields: Cell<usize>,
     pub(super) large_response_permit: LargeResponsePermit,
+    pub(super) late_peers: LatePeers,
     /// Its cluster; `None` for a single node.
     pub(super) cluster: RefCell<Option<ClusterFacts>>,
     /// What other nodes have committed, and this one applies before its next proposal.
@@ -168,6 +170,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         queries: Cell::default(),
         yields: Cell::default(),
         large_response_permit: LargeResponsePermit::default(),
+        late_peers: LatePeers::default(),
         cluster: RefCell::default(),
         unapplied: RefCell::default(),
         versions: RefCell::default(),
@@ -262,6 +265,7 @@ impl FakeNode {
         match query {
             Query::Counts => QueryResult::Counts(core.counts()),
             Query::Names(_) => unreachable!("the admin ports list no names by page"),
+            Query::LackingSlots => QueryResult::LackingSlots(None),
             Query::Listeners(_) => QueryResult::Listeners(Default::default()),
             Query::Listed { data_info_id, .. } => listed(core, &data_info_id),
             Query::Publishers {
@@ -523,6 +527,10 @@ impl AdminNode for Rc<FakeNode> {
         let mut answers = self.peer_answers.borrow_mut();
         let answer = (!answers.is_empty()).then(|| answers.remove(0).into_bytes());
         Box::pin(std::future::ready(answer.ok_or(PeerError::TimedOut)))
+    }
+
+    fn late_peers(&self) -> &LatePeers {
+        &self.late_peers
     }
 
     fn set_state(&self, _: NodeId, _: NodeState) -> Pending<Result<(), ProposalError>> {

@@ -183,6 +183,7 @@ pub(super) fn unexpected_answer(core: CoreId, answer: &QueryResult) -> QueryErro
         QueryResult::Listed(_) => "a list",
         QueryResult::Names(_) => "names",
         QueryResult::Listeners(_) => "listeners",
+        QueryResult::LackingSlots(_) => "slots",
     };
     QueryError {
         core: Some(core),

@@ -15,10 +15,12 @@ mod auth;
 pub mod catalog;
 pub mod configs;
 pub mod console;
+mod copies;
 mod endpoint;
 mod faults;
 mod gather;
 pub mod history;
+mod late_peers;
 pub mod metrics;
 mod node;
 pub mod overrides;
@@ -34,6 +36,7 @@ mod fake;
 #[cfg(test)]
 mod tests;
 
+pub use late_peers::LatePeers;
 pub use node::{
     AdminNode, AdvertisedBolt, ClusterFacts, ConfigFacts, DiscoveryPreference, LargeResponsePermit,
     NodeEntry, NodeFacts, NodePhase, Pending, ProposalError, ProposalOutcome, QueryError,
@@ -47,7 +50,6 @@ pub use api::busiest::{BusiestServices, BusyService};
 pub use api::centers::configure as configure_center;
 pub use api::health::readiness;
 pub use api::nacos::moves::redirects;
-pub(crate) use api::services::names as service_names;
 pub use api::services::resolve as services_named;
 pub use auth::audit::audit_change;
 pub use gather::counts;

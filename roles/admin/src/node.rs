@@ -29,6 +29,7 @@ use rollcall_io::links::LinkEndpoint;
 use rollcall_io::tls::TlsClientFiles;
 use rollcall_meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
 
+use super::late_peers::LatePeers;
 use super::peer_query::{AdminPeerQuery, PeerError};
 
 /// A boxed future. It borrows nothing, so a response can be produced while it is being sent.
@@ -94,6 +95,9 @@ pub trait AdminNode {
         node: NodeId,
         query: AdminPeerQuery,
     ) -> Pending<Result<Vec<u8>, PeerError>>;
+
+    /// The peers that have recently left a read waiting.
+    fn late_peers(&self) -> &LatePeers;
 
     /// Drains a cluster node, or lets it hold slots again.
     fn set_state(&self, node: NodeId, state: NodeState) -> Pending<Result<(), ProposalError>>;

@@ -30,6 +30,7 @@ pub enum AdminPeerQuery {
     /// A service with all its publishers, if the peer stores it.
     Datum(DataInfoId),
     /// The names of the peer's services that have publishers, in the tenant and group of this id.
+    /// Only earlier releases ask this.
     Services(DataInfoId),
     /// The peer's part of a survey.
     Console(Survey),
@@ -117,7 +118,7 @@ pub enum OverrideQuery {
     /// To the owner of a service: who has registered an address, and whether this many bytes of
     /// metadata can be added to its instances.
     Occupancy(DataInfoId, InstanceAddress, usize),
-    /// To the owner of a service: its publishers, or those of one address.
+    /// To a node with a copy of a service: its publishers, or those of one address.
     Publishers(DataInfoId, Option<InstanceAddress>),
     /// To the leader: the version of a stored value. Only earlier releases ask this.
     Version(DataInfoId),

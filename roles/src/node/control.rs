@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_admin::{LargeResponsePermit, NodeFacts, NodePhase, overrides};
+use rollcall_admin::{LargeResponsePermit, LatePeers, NodeFacts, NodePhase, overrides};
 use rollcall_base::runtime::log;
 use rollcall_base::runtime::messages::{ToControl, ToCore};
 use rollcall_base::runtime::systemd;
@@ -64,6 +64,7 @@ pub(crate) struct Control {
     /// When the cores were last probed for systemd's watchdog.
     probed_at: Cell<Instant>,
     whole_answer: LargeResponsePermit,
+    late_peers: LatePeers,
     /// The changes of the admin settings that exceeded a limit.
     refused_settings: Rc<Cell<u64>>,
     stored: StoredWrites,
@@ -94,6 +95,7 @@ impl Control {
             drain,
             probed_at: Cell::default(),
             whole_answer: LargeResponsePermit::default(),
+            late_peers: LatePeers::default(),
             refused_settings: Rc::default(),
             stored: StoredWrites::default(),
             listeners,

@@ -112,11 +112,8 @@ fn every_node_gives_the_whole_answer_or_an_error_while_nodes_fail_and_return() {
         .iter()
         .for_each(|node| rollcall_tests::program::freeze(node.pid()));
     nodes[1..].iter_mut().for_each(|node| node.kill_now());
-    for path in [
-        "prometheus",
-        "v1/ns/catalog/services",
-        "v1/console/namespaces",
-    ] {
-        assert_eq!(answer(&tools[0], path), None, "{path}");
-    }
+    assert_eq!(items(&tools[0].get("prometheus")).len(), 120);
+    assert_eq!(tools[0].get("v1/ns/catalog/services")["count"], 121);
+    let namespaces = tools[0].get("v1/console/namespaces");
+    assert_eq!(column(&namespaces["data"], "serviceCount"), json!([121, 0]));
 }

@@ -1,56 +1,80 @@
 //! Looks up service names across the cluster.
 //!
-//! A lookup fails unless every data node responds, because a missing name would read as a service
-//! that does not exist. An isolated node answers from what it knows instead.
+//! A lookup fails unless the nodes that respond have a copy of every slot, because a missing name would
+//! read as a service that does not exist. An isolated node answers from what it knows instead.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 use rollcall_core::auth::{AccessKeys, Permission};
 use rollcall_core::gateway::Guard;
+use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::dns::search::{NameMatch, NameMatcher, NameSearch};
 use rollcall_core::query::{DataInfoIdRow, DatumRow, Query};
+use rollcall_io::executor::rt;
 
+use crate::catalog::has_all_slots;
 use crate::gather::{deadline, for_each};
 use crate::node::{AdminNode, QueryError};
-use crate::peer_query::PeerError;
-use crate::peers::{ask_all, peer_queries};
+use crate::peers::{ask, peer_queries};
 
 peer_queries! {
-    ServiceNames(of: DataInfoId) -> json(Vec<String>) = Services(of);
     Resolve(sought: Vec<NameSearch>) -> json(Vec<NameMatch>) = Named(sought);
-}
-
-/// The sorted names of all services with publishers in the tenant and group of `of`.
-pub(crate) async fn names(node: Rc<dyn AdminNode>, of: DataInfoId) -> Option<Vec<String>> {
-    let pending = ask_all(&*node, |it| it.roles.data, ServiceNames(of.clone()));
-    let mut names: BTreeSet<String> = local_names(&*node, &of).await.ok()?.into_iter().collect();
-    for (_, response) in pending.await {
-        names.extend(required(&*node, response)?);
-    }
-    Some(names.into_iter().collect())
 }
 
 /// Resolves DNS names against all services of the cluster that anonymous clients may see.
 pub async fn resolve(node: Rc<dyn AdminNode>, sought: Vec<NameSearch>) -> Option<Vec<NameMatch>> {
-    let pending = ask_all(&*node, |it| it.roles.data, Resolve(sought.clone()));
-    let mut found = resolve_local(&*node, &sought).await.ok()?;
-    for (_, response) in pending.await {
-        let pairs = found.iter_mut().zip(required(&*node, response)?);
-        pairs.for_each(|(found, response)| found.merge(&response));
+    let node = &*node;
+    let Some(cluster) = node.cluster() else {
+        return resolve_local(node, &sought).await.ok();
+    };
+    let mut pending: Vec<_> = cluster
+        .nodes
+        .iter()
+        .filter(|it| it.roles.data && it.id != cluster.node)
+        .map(|it| (it.id, ask(node, it.id, Resolve(sought.clone()))))
+        .collect();
+    let peer_count = pending.len();
+    let mut found = resolve_local(node, &sought).await.ok()?;
+    let mut responded = Vec::new();
+    for timeout in limits::READ_ATTEMPT_TIMEOUTS {
+        let deadline = node.monotonic() + timeout;
+        for (peer, mut response) in std::mem::take(&mut pending) {
+            let now = node.monotonic();
+            let is_skipped = timeout == limits::READ_ATTEMPT_TIMEOUTS[0]
+                && node.late_peers().late_at(now, peer).is_some();
+            let left = if is_skipped {
+                Duration::ZERO
+            } else {
+                deadline.since(now)
+            };
+            match rt::timeout(left, &mut response).await {
+                Some(Ok(matches)) => {
+                    found
+                        .iter_mut()
+                        .zip(matches)
+                        .for_each(|(found, of_peer)| found.merge(&of_peer));
+                    responded.push(peer);
+                }
+                Some(Err(_)) => {}
+                None => {
+                    if !is_skipped {
+                        node.late_peers().insert(node.monotonic(), peer);
+                    }
+                    pending.push((peer, response));
+                }
+            }
+        }
+        if responded.len() == peer_count
+            || node.facts().is_isolated
+            || has_all_slots(node, &responded).await
+        {
+            return Some(found);
+        }
     }
-    Some(found)
-}
-
-/// A peer's rows. Only an isolated node does without those of a peer that does not respond.
-fn required<T>(node: &dyn AdminNode, response: Result<Vec<T>, PeerError>) -> Option<Vec<T>> {
-    match response {
-        Ok(rows) => Some(rows),
-        Err(PeerError::Undecodable) => None,
-        Err(_) => node.facts().is_isolated.then(Vec::new),
-    }
+    None
 }
 
 /// Resolves DNS names against the services stored on this node. Those that anonymous clients may

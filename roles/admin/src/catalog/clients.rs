@@ -67,10 +67,10 @@ pub(super) async fn subscribers(
 /// The counts of `/ns/operator/metrics`. Only a caller that sees everything gets those of clients.
 pub(super) async fn counts(context: &Context<'_>) -> Result<Pieces, Refusal> {
     let scan = Scan {
-        context,
+        pacer: &context.pacer,
         filter: ScanFilter::default(),
         is_wanted: &|id| context.sees_service(id),
-        has_instances: true,
+        instances: Some(context.request.visibility),
         reduce: async |_: &DataInfoId, instances: Vec<Instance>| {
             let persistent = instances.iter().filter(|it| !it.ephemeral);
             let persistent = persistent.filter_map(|it| InstanceAddress::new(&it.ip, it.port));

@@ -21,23 +21,53 @@ pub(super) type Pieces = Vec<Bytes>;
 #[derive(Default)]
 pub(super) struct Rows(Vec<u8>);
 
+/// The timers of one read.
+pub(super) struct Pacer<'a> {
+    pub(super) node: &'a dyn AdminNode,
+    until: Instant,
+    yielded_at: Cell<Instant>,
+}
+
+impl<'a> Pacer<'a> {
+    pub(super) fn new(node: &'a dyn AdminNode) -> Self {
+        let now = node.monotonic();
+        Self {
+            node,
+            until: now + limits::CATALOG_TIMEOUT,
+            yielded_at: Cell::new(now),
+        }
+    }
+
+    /// Lets the node's other tasks run from time to time, among them the renewal of its lease. Fails
+    /// once the request has taken too long.
+    pub(super) async fn pace(&self) -> Result<(), Refusal> {
+        let now = self.node.monotonic();
+        if now >= self.until {
+            let seconds = limits::CATALOG_TIMEOUT.as_secs();
+            return Err(unavailable(&format!("it took more than {seconds} s")));
+        }
+        if now.since(self.yielded_at.get()) >= limits::CATALOG_WORK_SLICE {
+            self.node.yield_now().await;
+            self.yielded_at.set(self.node.monotonic());
+        }
+        Ok(())
+    }
+}
+
 /// The state of one request.
 pub(super) struct Context<'a> {
     pub(super) node: &'a dyn AdminNode,
     pub(super) request: &'a CatalogRequest,
-    until: Instant,
-    yielded_at: Cell<Instant>,
+    pub(super) pacer: Pacer<'a>,
     memory: ResponseMemory,
 }
 
 impl<'a> Context<'a> {
     pub(super) fn new(node: &'a dyn AdminNode, request: &'a CatalogRequest) -> Self {
-        let now = node.monotonic();
         Self {
             node,
             request,
-            until: now + limits::CATALOG_TIMEOUT,
-            yielded_at: Cell::new(now),
+            pacer: Pacer::new(node),
             memory: ResponseMemory::default(),
         }
     }
@@ -71,19 +101,9 @@ impl<'a> Context<'a> {
         guard.authorize(caller, Permission::Subscribe, id).map(drop)
     }
 
-    /// Lets the node's other tasks run from time to time, among them the renewal of its lease. Fails
-    /// once the request has taken too long.
+    /// See [`Pacer::pace`].
     pub(super) async fn pace(&self) -> Result<(), Refusal> {
-        let now = self.node.monotonic();
-        if now >= self.until {
-            let seconds = limits::CATALOG_TIMEOUT.as_secs();
-            return Err(unavailable(&format!("it took more than {seconds} s")));
-        }
-        if now.since(self.yielded_at.get()) >= limits::CATALOG_WORK_SLICE {
-            self.node.yield_now().await;
-            self.yielded_at.set(self.node.monotonic());
-        }
-        Ok(())
+        self.pacer.pace().await
     }
 
     /// Encodes values for [`Self::list`].

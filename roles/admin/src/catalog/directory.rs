@@ -1,22 +1,21 @@
-//! Reads sorted service names from the directories of their owners.
+//! Reads sorted service names from the directories of the nodes that have the slots.
 //!
-//! That needs every slot to have a complete owner with link protocol 7. Otherwise the caller scans, which also follows
-//! slots that move.
+//! Each node answers for all the slots that it is asked for or for none, and needs link protocol 7. If that
+//! leaves a slot unread, the caller scans, which also follows slots that move.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use rollcall_core::cluster::slots::Slot;
 use rollcall_core::limits;
-use rollcall_core::model::names::{CoreId, DataInfoId};
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::query::names::{ByName, NamePage, NameQuery};
 use rollcall_core::query::{Query, QueryResult};
-use rollcall_io::executor::rt;
 
+use crate::copies::{CopySources, lacking_slots};
 use crate::node::AdminNode;
-use crate::peer_query::CatalogPeerQuery;
-use crate::peers::{ask, peer_queries};
-
-use super::pages::{by_owner, lost_slots};
+use crate::peer_query::{CatalogPeerQuery, PeerError};
+use crate::peers::peer_queries;
 
 peer_queries! {
     Names(query: NameQuery) -> bincode(NamePage) = Catalog(CatalogPeerQuery::Names(query));
@@ -43,9 +42,10 @@ pub(super) async fn first_names(
         query.names_max = usize::MAX;
     }
     let mut names = BTreeMap::from_iter(created.into_iter().map(|id| (ByName(id), false)));
+    let mut sources = CopySources::new(node);
     let until = node.monotonic() + limits::CATALOG_TIMEOUT;
     while node.monotonic() < until {
-        let page = read_cluster(node, &query).await?;
+        let page = read_cluster(node, &mut sources, &query).await?;
         query.names_max = query.names_max.saturating_sub(page.names.len());
         names.extend(page.names.into_iter().map(|name| (name, true)));
         let count = match page.end {
@@ -64,46 +64,69 @@ pub(super) async fn first_names(
     None
 }
 
-async fn read_cluster(node: &dyn AdminNode, query: &NameQuery) -> Option<NamePage> {
-    let Some(me) = node.cluster().map(|it| it.node) else {
+async fn read_cluster(
+    node: &dyn AdminNode,
+    sources: &mut CopySources<'_>,
+    query: &NameQuery,
+) -> Option<NamePage> {
+    if node.cluster().is_none() {
         return read_local(node, query.clone()).await;
-    };
-    let table = node.slot_table().filter(|_| !node.facts().is_isolated)?;
-    let all = table.count().slots().collect();
-    let mut owners = by_owner(&table, &all);
-    if owners.values().map(|slots| slots.len()).sum::<usize>() < all.len() {
-        return None;
     }
-    let of = |slots| NameQuery {
-        slots: Some(slots),
-        ..query.clone()
-    };
-    let local = owners.remove(&me);
-    let asked = Vec::from_iter(
-        owners
-            .into_iter()
-            .map(|(owner, slots)| ask(node, owner, Names(of(slots)))),
-    );
-    let mut page = match local {
-        Some(slots) => read_local(node, of(slots)).await?,
-        None => NamePage::default(),
-    };
-    // A peer that is silent is left to the scan, which reports it.
-    let merged = async {
-        for response in asked {
-            page.merge(response.await.ok()?);
+    // The directories lack what an isolated node has accepted.
+    let table = node.slot_table().filter(|_| !node.facts().is_isolated)?;
+    let mut pending = Vec::from_iter(table.count().slots());
+    let mut page = NamePage::default();
+    while !pending.is_empty() {
+        let assigned = sources.assign(&node.slot_table()?, std::mem::take(&mut pending))?;
+        let results = read_each(node, sources, query, &assigned).await;
+        for ((source, slots), result) in assigned.into_iter().zip(results) {
+            match result {
+                Ok(of_source) => page.merge(of_source),
+                Err(PeerError::TimedOut) => pending.extend(slots),
+                Err(_) => {
+                    pending.extend(&slots);
+                    sources.exclude(source, slots);
+                }
+            }
         }
-        Some(page)
-    };
-    rt::timeout(limits::CATALOG_PAGE_TIME, merged).await?
+    }
+    Some(page)
 }
 
-/// Merges the pages of this node's cores. Returns `None` unless it has served the slots all the while.
+/// Asks all nodes at once, and returns their results in the same order.
+async fn read_each(
+    node: &dyn AdminNode,
+    sources: &CopySources<'_>,
+    query: &NameQuery,
+    assigned: &BTreeMap<NodeId, BTreeSet<Slot>>,
+) -> Vec<Result<NamePage, PeerError>> {
+    let of = |slots: &BTreeSet<Slot>| NameQuery {
+        slots: Some(slots.clone()),
+        ..query.clone()
+    };
+    let mut asked = Vec::new();
+    for (&source, slots) in assigned {
+        asked.push((!sources.is_local(source)).then(|| sources.ask(source, Names(of(slots)))));
+    }
+    let mut results = Vec::new();
+    for (response, slots) in asked.into_iter().zip(assigned.values()) {
+        results.push(match response {
+            Some(response) => response.await,
+            None => read_local(node, of(slots)).await.ok_or(PeerError::Declined),
+        });
+    }
+    results
+}
+
+/// Merges the pages of this node's cores. Returns `None` unless it has had the slots all the while.
 pub(super) async fn read_local(node: &dyn AdminNode, query: NameQuery) -> Option<NamePage> {
     let query = Arc::new(query);
-    let is_served =
-        || lost_slots(node, node.slot_table().as_ref(), query.slots.as_ref()).is_empty();
-    let mut page = is_served().then(NamePage::default)?;
+    let has_slots = async || {
+        lacking_slots(node, query.slots.as_ref())
+            .await
+            .is_ok_and(|it| it.is_empty())
+    };
+    let mut page = has_slots().await.then(NamePage::default)?;
     for core in (0..node.facts().cores).map(CoreId) {
         loop {
             match node
@@ -118,5 +141,5 @@ pub(super) async fn read_local(node: &dyn AdminNode, query: NameQuery) -> Option
         }
         page.truncate(limits::CATALOG_PAGE_BYTES);
     }
-    is_served().then_some(page)
+    has_slots().await.then_some(page)
 }

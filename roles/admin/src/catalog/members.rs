@@ -10,6 +10,7 @@ use rollcall_core::protocol::nacos::tools::nodes::{NacosMember, infer_ports};
 use rollcall_io::executor::rt;
 use serde::{Deserialize, Serialize};
 
+use crate::copies::CopySources;
 use crate::node::{AdminNode, ClusterFacts};
 use crate::peer_query::CatalogPeerQuery;
 use crate::peers::{ask, peer_queries};
@@ -43,14 +44,23 @@ pub(super) async fn catch_up(node: &dyn AdminNode) {
     let leader = node
         .cluster()
         .and_then(|cluster| cluster.leader.filter(|&leader| leader != cluster.node));
-    let caught_up = async {
-        let report = ask(node, leader?, Report).await.ok()?;
-        while node.cluster()?.log_index < report.log_index {
+    let until = node.monotonic() + limits::CATALOG_CATCH_UP_TIMEOUT;
+    let is_prompt = |&leader: &_| {
+        node.late_peers()
+            .late_at(node.monotonic(), leader)
+            .is_none()
+    };
+    if let Some(leader) = leader.filter(is_prompt)
+        && let Ok(report) = CopySources::new(node).ask(leader, Report).await
+    {
+        while node.monotonic() < until
+            && node
+                .cluster()
+                .is_some_and(|it| it.log_index < report.log_index)
+        {
             rt::sleep(limits::CATALOG_RETRY_INTERVAL).await;
         }
-        Some(())
-    };
-    rt::timeout(limits::CATALOG_CATCH_UP_TIMEOUT, caught_up).await;
+    }
 }
 
 /// The selected nodes. `local` is the address at which the caller reached this one.

@@ -1,15 +1,16 @@
-//! Reads one page of the services that this node owns, for itself or for another node.
+//! Reads one page of the services that this node stores, for itself or for another node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use rollcall_core::cluster::slots::{Slot, SlotTable};
+use rollcall_core::cluster::slots::Slot;
 use rollcall_core::limits;
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
+use rollcall_core::model::names::{CoreId, DataInfoId};
 use rollcall_core::model::publisher::Publisher;
 use rollcall_core::query::{PageCursor, Query, QueryResult, Selection};
 use serde::{Deserialize, Serialize};
 
+use crate::copies::lacking_slots;
 use crate::gather::unexpected_answer;
 use crate::node::{AdminNode, QueryError};
 use crate::peer_query::PageRequest;
@@ -24,7 +25,7 @@ pub(super) struct ScanPage {
     pub(super) rows: Vec<PageRow>,
     /// The start of the next page.
     pub(super) next: Option<(u16, PageCursor)>,
-    /// The requested slots that this node did not serve all the while. Their rows may be incomplete.
+    /// The requested slots that this node did not have all the while. Their rows may be incomplete.
     pub(super) lost: BTreeSet<Slot>,
 }
 
@@ -42,7 +43,7 @@ pub(super) async fn read(
     let mut page = ScanPage {
         rows: Vec::new(),
         next: Some(request.start.clone()),
-        lost: lost_slots(node, table.as_ref(), request.slots.as_ref()),
+        lost: lacking_slots(node, request.slots.as_ref()).await?,
     };
     let (until, mut bytes) = (node.monotonic() + limits::CATALOG_PAGE_TIME, 0);
     while let Some((core, after)) = page.next.take().filter(|(core, _)| *core < cores) {
@@ -56,9 +57,8 @@ pub(super) async fn read(
             break;
         }
     }
-    let table = node.slot_table();
     page.lost
-        .extend(lost_slots(node, table.as_ref(), request.slots.as_ref()));
+        .extend(lacking_slots(node, request.slots.as_ref()).await?);
     Ok(page)
 }
 
@@ -87,33 +87,4 @@ async fn read_slice(
         }
         other => Err(unexpected_answer(core, &other)),
     }
-}
-
-/// The requested slots that this node does not own, or is still taking over.
-pub(super) fn lost_slots(
-    node: &dyn AdminNode,
-    table: Option<&SlotTable>,
-    slots: Option<&BTreeSet<Slot>>,
-) -> BTreeSet<Slot> {
-    let me = node.cluster().map(|cluster| cluster.node);
-    let is_served = |slot: &Slot| {
-        let row = table.and_then(|table| table.find_row(*slot));
-        row.is_some_and(|row| row.is_complete && Some(row.owner) == me)
-    };
-    let slots = slots.into_iter().flatten().copied();
-    slots.filter(|slot| !is_served(slot)).collect()
-}
-
-/// The slots that are served, by the node that serves them.
-pub(super) fn by_owner(
-    table: &SlotTable,
-    slots: &BTreeSet<Slot>,
-) -> BTreeMap<NodeId, BTreeSet<Slot>> {
-    let mut by_owner: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    for &slot in slots {
-        if let Some(row) = table.find_row(slot).filter(|row| row.is_complete) {
-            by_owner.entry(row.owner).or_default().insert(slot);
-        }
-    }
-    by_owner
 }

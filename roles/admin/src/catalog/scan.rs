@@ -1,8 +1,9 @@
-//! Reads services from all of their owners.
+//! Reads services from all the nodes that have them.
 //!
-//! Each slot is read from the node that serves it. A slot that changes owner meanwhile is read again,
-//! so rebalancing loses no service and repeats none.
+//! Each slot is read from one node that has all of it. A slot whose node loses it or falls silent meanwhile is
+//! read again, so neither rebalancing nor a failure loses or repeats a service.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -13,18 +14,19 @@ use rollcall_core::meta::overrides::{EffectiveInstance, effective_instances, lis
 use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::model::publisher::Publisher;
 use rollcall_core::protocol::nacos::tools::instance_id;
-use rollcall_core::protocol::nacos::{Instance, ServiceSettings};
-use rollcall_core::query::PageCursor;
+use rollcall_core::protocol::nacos::{Instance, ServiceSettings, Visibility};
 use rollcall_core::query::names::{ByName, NameQuery};
+use rollcall_core::query::{PageCursor, Selection};
 use rollcall_io::executor::rt;
 
+use crate::copies::{CopySources, OwnPublishers, lacking_slots};
 use crate::node::AdminNode;
 use crate::overrides;
-use crate::peer_query::{CatalogPeerQuery, PageRequest, ScanFilter};
+use crate::peer_query::{CatalogPeerQuery, PageRequest, PeerError, ScanFilter};
 use crate::peers::{ask, peer_queries};
 
-use super::context::{Context, core_failure, unavailable};
-use super::pages::{self, ScanPage, by_owner};
+use super::context::{Context, Pacer, core_failure, unavailable};
+use super::pages::{self, ScanPage};
 use super::{directory, older};
 
 peer_queries! {
@@ -33,54 +35,91 @@ peer_queries! {
 
 /// A pass over the services that have publishers.
 pub(super) struct Scan<'a, F> {
-    pub(super) context: &'a Context<'a>,
+    pub(super) pacer: &'a Pacer<'a>,
     pub(super) filter: ScanFilter,
     pub(super) is_wanted: &'a dyn Fn(&DataInfoId) -> bool,
-    /// If false, `reduce` gets no instances.
-    pub(super) has_instances: bool,
+    /// Which instances `reduce` gets. With `None`, only names are read.
+    pub(super) instances: Option<Visibility>,
     /// Turns the instances of a service into what is kept of them. It may run twice for a service.
     pub(super) reduce: F,
 }
 
-/// What one owner returned.
-struct OwnerResult<T> {
+/// What one node returned.
+struct SourceResult<T> {
     services: Vec<(DataInfoId, T)>,
+    /// The slots that it cannot answer for.
     lost: BTreeSet<Slot>,
 }
 
 impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F> {
     pub(super) async fn run(self) -> Result<BTreeMap<ByName, T>, Refusal> {
-        let (node, mut found) = (self.context.node, BTreeMap::new());
-        if node.cluster().is_none() {
-            let services = self.read_owner(None, None).await?.services;
-            self.insert(&mut found, services.into_iter()).await?;
-            return Ok(found);
+        let node = self.pacer.node;
+        let own = OwnPublishers::read(node, Selection::All)
+            .await
+            .map_err(core_failure)?;
+        let mut found = BTreeMap::new();
+        if node.cluster().is_some() {
+            self.read_cluster(&own, &mut found).await?;
+        } else if let Some(result) = self
+            .read_source(&CopySources::new(node), &own, None, None)
+            .await?
+        {
+            self.insert(&mut found, result.services.into_iter()).await?;
         }
+        for id in own
+            .services()
+            .filter(|id| self.filter.matches(id) && (self.is_wanted)(id))
+        {
+            if let Entry::Vacant(entry) = found.entry(ByName(id.clone())) {
+                entry.insert(self.reduced(&own, id.clone(), Vec::new()).await?.1);
+            }
+            self.pacer.pace().await?;
+        }
+        Ok(found)
+    }
+
+    async fn read_cluster(
+        &self,
+        own: &OwnPublishers,
+        found: &mut BTreeMap<ByName, T>,
+    ) -> Result<(), Refusal> {
+        let node = self.pacer.node;
         let table = || {
-            let table = node.slot_table();
-            table.ok_or_else(|| unavailable("the cluster has no data node"))
+            node.slot_table()
+                .ok_or_else(|| unavailable("the cluster has no data node"))
         };
         let mut pending: BTreeSet<Slot> = table()?.count().slots().collect();
+        let mut sources = CopySources::new(node);
         let mut until = None;
-        loop {
+        while !pending.is_empty() {
             let table = table()?;
-            for (owner, slots) in by_owner(&table, &pending) {
-                let OwnerResult { services, lost } =
-                    self.read_owner(Some(owner), Some(slots.clone())).await?;
+            let assigned = sources.assign(&table, pending.iter().copied());
+            let Some((source, slots)) = assigned.and_then(|mut it| it.pop_first()) else {
+                let now = node.monotonic();
+                if now >= *until.get_or_insert(now + limits::CATALOG_MOVE_TIMEOUT) {
+                    return Err(unavailable(
+                        "some services have no copy on a node that responds",
+                    ));
+                }
+                rt::sleep(limits::TABLE_INTERVAL_MIN).await;
+                sources.readmit_all();
+                continue;
+            };
+            let peer = (!sources.is_local(source)).then_some(source);
+            let result = self
+                .read_source(&sources, own, peer, Some(slots.clone()))
+                .await?;
+            if let Some(SourceResult { services, lost }) = result {
                 pending.retain(|slot| !slots.contains(slot) || lost.contains(slot));
-                let is_complete = |(id, _): &(DataInfoId, T)| !lost.contains(&table.slot_of(id));
-                let services = services.into_iter().filter(is_complete);
-                self.insert(&mut found, services).await?;
+                let whole = services
+                    .into_iter()
+                    .filter(|(id, _)| !lost.contains(&table.slot_of(id)));
+                self.insert(found, whole).await?;
+                sources.exclude(source, lost);
             }
-            if pending.is_empty() {
-                return Ok(found);
-            }
-            let now = node.monotonic();
-            if now >= *until.get_or_insert(now + limits::CATALOG_MOVE_TIMEOUT) {
-                return Err(unavailable("some services are moving to another node"));
-            }
-            rt::sleep(limits::CATALOG_RETRY_INTERVAL).await;
+            self.pacer.pace().await?;
         }
+        Ok(())
     }
 
     async fn insert(
@@ -90,103 +129,121 @@ impl<T, F: AsyncFn(&DataInfoId, Vec<Instance>) -> Result<T, Refusal>> Scan<'_, F
     ) -> Result<(), Refusal> {
         for (id, reduced) in services {
             found.insert(ByName(id), reduced);
-            self.context.pace().await?;
+            self.pacer.pace().await?;
         }
         Ok(())
     }
 
-    async fn read_owner(
+    /// Reads slots from a peer, or else from this node. Returns `None` if the peer is late.
+    async fn read_source(
         &self,
-        owner: Option<NodeId>,
+        sources: &CopySources<'_>,
+        own: &OwnPublishers,
+        peer: Option<NodeId>,
         slots: Option<BTreeSet<Slot>>,
-    ) -> Result<OwnerResult<T>, Refusal> {
-        let (context, node) = (self.context, self.context.node);
-        let peer = owner.filter(|&owner| node.cluster().is_some_and(|it| it.node != owner));
+    ) -> Result<Option<SourceResult<T>>, Refusal> {
+        let node = self.pacer.node;
         let mut request = PageRequest {
             filter: self.filter.clone(),
-            has_publishers: self.has_instances,
+            has_publishers: self.instances.is_some(),
             slots,
             start: (0, PageCursor::Start),
         };
         let (mut services, mut lost) = (Vec::new(), BTreeSet::new());
         let mut current: Option<(DataInfoId, Vec<EffectiveInstance>)> = None;
-        let started = node.monotonic();
         loop {
             let page: ScanPage = match peer {
                 None => pages::read(node, &request).await.map_err(core_failure)?,
-                Some(peer) => {
-                    match ask(node, peer, Page(request.clone())).await {
-                        Ok(page) => page,
-                        // A query for an older release fails at once, but a relay does not report why.
-                        Err(_)
-                            if node.monotonic().since(started) < limits::CATALOG_MOVE_TIMEOUT =>
-                        {
-                            return self.read_older(peer, request).await;
-                        }
-                        Err(_) => return Err(silent(node, peer)),
-                    }
-                }
+                Some(peer) => match sources.ask(peer, Page(request.clone())).await {
+                    Ok(page) => page,
+                    Err(PeerError::TimedOut) => return Ok(None),
+                    // A query for an older release fails at once, but a relay does not report why.
+                    Err(_) => return self.read_older(sources, peer, request).await.map(Some),
+                },
             };
             lost.extend(page.lost);
             for (id, publisher) in page.rows {
-                context.pace().await?;
+                self.pacer.pace().await?;
                 if let Some((id, instances)) = current.take_if(|(it, _)| *it != id) {
-                    services.push(self.reduced(id, instances).await?);
+                    services.push(self.reduced(own, id, instances).await?);
                 }
                 if current.is_some() || (self.is_wanted)(&id) {
                     let (id, instances) = current.get_or_insert((id, Vec::new()));
-                    if let Some(publisher) = publisher {
+                    if let Some(publisher) = publisher.filter(|it| !own.replaces(id, it)) {
                         instances.extend(effective_instances(&node.meta(), id, &publisher));
                     }
                 }
             }
-            context.pace().await?;
+            self.pacer.pace().await?;
             match page.next {
                 Some(next) => request.start = next,
                 None => break,
             }
         }
         if let Some((id, instances)) = current {
-            services.push(self.reduced(id, instances).await?);
+            services.push(self.reduced(own, id, instances).await?);
         }
-        Ok(OwnerResult { services, lost })
+        Ok(Some(SourceResult { services, lost }))
     }
 
+    /// Such a node answers only for the slots that it owns.
     async fn read_older(
         &self,
+        sources: &CopySources<'_>,
         peer: NodeId,
         request: PageRequest,
-    ) -> Result<OwnerResult<T>, Refusal> {
-        let (node, slots) = (self.context.node, request.slots.unwrap_or_default());
-        let stored = older::services(self.context, peer, &self.filter).await;
+    ) -> Result<SourceResult<T>, Refusal> {
+        let (node, mut slots) = (self.pacer.node, request.slots.unwrap_or_default());
         let mut services = Vec::new();
-        for id in stored.ok_or_else(|| silent(node, peer))? {
-            self.context.pace().await?;
+        let Some(stored) = older::services(self.pacer, sources, peer, &self.filter).await else {
+            return Ok(SourceResult {
+                services,
+                lost: slots,
+            });
+        };
+        for id in stored {
+            self.pacer.pace().await?;
             let is_in_slots = node
                 .slot_of(&id)
                 .is_some_and(|(slot, _)| slots.contains(&slot));
             if is_in_slots && (self.is_wanted)(&id) {
-                let mut instances = Vec::new();
-                if self.has_instances {
-                    instances = overrides::instances_of(node, &id, None).await?;
-                }
-                services.push(self.reduced(id, instances).await?);
+                let instances = match self.instances {
+                    Some(visibility) => {
+                        listed(visibility, overrides::instances_of(node, &id, None).await?)
+                    }
+                    None => Vec::new(),
+                };
+                let reduced = (self.reduce)(&id, instances).await?;
+                services.push((id, reduced));
             }
         }
-        let served = node.slot_table().map(|table| by_owner(&table, &slots));
-        let served = served
-            .and_then(|mut it| it.remove(&peer))
-            .unwrap_or_default();
-        let lost = &slots - &served;
-        Ok(OwnerResult { services, lost })
+        if let Some(table) = node.slot_table() {
+            slots.retain(|&slot| {
+                table
+                    .find_row(slot)
+                    .is_none_or(|row| !row.is_complete || row.owner != peer)
+            });
+        }
+        Ok(SourceResult {
+            services,
+            lost: slots,
+        })
     }
 
+    /// Reduces the instances of a copy together with this node's own.
     async fn reduced(
         &self,
+        own: &OwnPublishers,
         id: DataInfoId,
-        instances: Vec<EffectiveInstance>,
+        mut instances: Vec<EffectiveInstance>,
     ) -> Result<(DataInfoId, T), Refusal> {
-        let reduced = (self.reduce)(&id, listed(self.context, instances)).await?;
+        let instances = self.instances.map_or_else(Vec::new, |visibility| {
+            for publisher in own.of(&id) {
+                instances.extend(effective_instances(&self.pacer.node.meta(), &id, publisher));
+            }
+            listed(visibility, instances)
+        });
+        let reduced = (self.reduce)(&id, instances).await?;
         Ok((id, reduced))
     }
 }
@@ -222,6 +279,33 @@ pub(crate) async fn remote_publishers(
     Ok(publishers)
 }
 
+/// Whether this node and `peers` together have a whole copy of every slot.
+pub(crate) async fn has_all_slots(node: &dyn AdminNode, peers: &[NodeId]) -> bool {
+    let Some(table) = node.slot_table() else {
+        return false;
+    };
+    let Ok(mut lacking) = lacking_slots(node, Some(&table.count().slots().collect())).await else {
+        return false;
+    };
+    let sources = CopySources::new(node);
+    for &peer in peers {
+        if lacking.is_empty() {
+            break;
+        }
+        // A page that starts after the last core has no rows, and only names the slots that its node lacks.
+        let request = PageRequest {
+            filter: ScanFilter::default(),
+            has_publishers: false,
+            slots: Some(lacking.clone()),
+            start: (u16::MAX, PageCursor::Start),
+        };
+        if let Ok(page) = sources.ask(peer, Page(request)).await {
+            lacking = page.lost;
+        }
+    }
+    lacking.is_empty()
+}
+
 fn silent(node: &dyn AdminNode, peer: NodeId) -> Refusal {
     let nodes = node.cluster().map(|it| it.nodes).unwrap_or_default();
     let name = nodes.iter().find(|it| it.id == peer).map(|it| &*it.name);
@@ -232,8 +316,7 @@ fn silent(node: &dyn AdminNode, peer: NodeId) -> Refusal {
 }
 
 /// The instances that a Nacos client would get if all were enabled.
-fn listed(context: &Context<'_>, instances: Vec<EffectiveInstance>) -> Vec<Instance> {
-    let visibility = context.request.visibility;
+fn listed(visibility: Visibility, instances: Vec<EffectiveInstance>) -> Vec<Instance> {
     let seen = instances.into_iter();
     let seen = seen.filter_map(|it| it.seen_by(visibility, true));
     let listed = listed_instances(seen.collect());
@@ -273,14 +356,7 @@ pub(super) async fn service_ids(
         return wanted(context, found.names.into_keys(), is_wanted).await;
     }
     let filter = in_namespace(namespace);
-    let scan = Scan {
-        context,
-        filter: filter.clone(),
-        is_wanted,
-        has_instances: false,
-        reduce: async |_: &DataInfoId, _: Vec<Instance>| Ok::<_, Refusal>(()),
-    };
-    let mut ids = scan.run().await?;
+    let mut ids = published(&context.pacer, filter.clone(), is_wanted).await?;
     for id in created(context.node) {
         if filter.matches(&id) && is_wanted(&id) {
             ids.insert(ByName(id), ());
@@ -288,6 +364,22 @@ pub(super) async fn service_ids(
         context.pace().await?;
     }
     Ok(ids)
+}
+
+/// The wanted services that have publishers.
+pub(super) async fn published(
+    pacer: &Pacer<'_>,
+    filter: ScanFilter,
+    is_wanted: &dyn Fn(&DataInfoId) -> bool,
+) -> Result<BTreeMap<ByName, ()>, Refusal> {
+    let scan = Scan {
+        pacer,
+        filter,
+        is_wanted,
+        instances: None,
+        reduce: async |_: &DataInfoId, _: Vec<Instance>| Ok::<_, Refusal>(()),
+    };
+    scan.run().await
 }
 
 /// Filters names in slices.
@@ -318,7 +410,9 @@ pub(super) async fn reduce_each<T>(
     {
         let started = node.monotonic();
         match overrides::instances_of(node, id, None).await {
-            Ok(instances) => results.push(reduce(id, listed(context, instances)).await?),
+            Ok(instances) => {
+                results.push(reduce(id, listed(context.request.visibility, instances)).await?)
+            }
             // A scan reads a large service in pages, and waits for one that is moving.
             Err(_) if node.monotonic().since(started) < limits::CATALOG_MOVE_TIMEOUT => break,
             Err(refusal) => return Err(refusal),
@@ -335,13 +429,13 @@ pub(super) async fn reduce_each<T>(
         context.pace().await?;
     }
     let scan = Scan {
-        context,
+        pacer: &context.pacer,
         filter: ScanFilter {
             instance_id: Some(first.instance_id().to_owned()),
             data_id: (rest.len() == 1).then(|| first.data_id().to_owned()),
         },
         is_wanted: &|id| wanted.contains(id),
-        has_instances: true,
+        instances: Some(context.request.visibility),
         reduce: &reduce,
     };
     let mut found = scan.run().await?;

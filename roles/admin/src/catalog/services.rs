@@ -91,10 +91,10 @@ async fn select(
     }
     // A publisher is no instance if it has no address, or if its protocol is kept apart.
     let scan = Scan {
-        context,
+        pacer: &context.pacer,
         filter: scan::in_namespace(namespace),
         is_wanted: &is_wanted,
-        has_instances: true,
+        instances: Some(context.request.visibility),
         reduce: async |_: &DataInfoId, instances: Vec<Instance>| Ok::<_, Refusal>(instances.len()),
     };
     let mut counts = scan.run().await?;
@@ -222,13 +222,13 @@ pub(super) async fn targets(
         }
     }
     let scan = Scan {
-        context,
+        pacer: &context.pacer,
         filter: ScanFilter {
             data_id: name.map(str::to_owned),
             ..scan::in_namespace(namespace)
         },
         is_wanted: &|id| context.sees_addresses(id),
-        has_instances: true,
+        instances: Some(context.request.visibility),
         reduce,
     };
     context.list(scan.run().await?.into_values()).await

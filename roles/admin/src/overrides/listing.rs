@@ -1,4 +1,4 @@
-//! Reads the publishers of a service from its owner, which may be another node.
+//! Reads the publishers of a service from its owner, or from a replica if the owner is silent.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,15 +12,16 @@ use rollcall_core::model::publisher::{Holder, Precedence, Publisher};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::protocol::nacos::ServiceSettings;
-use rollcall_core::query::{ListedPublishers, Query, QueryResult};
+use rollcall_core::query::{ListedPublishers, Query, QueryResult, Selection};
 use rollcall_meta::database::encode;
 use serde::{Deserialize, Serialize};
 
+use crate::copies::{CopySources, OwnPublishers};
 use crate::gather::{cores, find_datum};
 use crate::history::ListVersion;
 use crate::node::AdminNode;
 use crate::peer_query::{OverrideQuery, PeerError};
-use crate::peers::{ask, peer_queries};
+use crate::peers::{PeerResult, ask, peer_queries};
 use crate::settings;
 
 peer_queries! {
@@ -54,7 +55,7 @@ pub(super) async fn occupancy(
     if let Ok(answer) = ask(node, owner, query).await {
         return answer;
     }
-    let publishers = from_digest(node, owner, service).await?;
+    let publishers = from_digest(ask(node, owner, Digests(service.clone())).await)?;
     Ok(Occupancy {
         registrations: Registration::all_at(address, publishers.iter().map(Arc::as_ref)),
         has_room: true,
@@ -67,13 +68,61 @@ pub(crate) async fn publishers(
     service: &DataInfoId,
     address: Option<&InstanceAddress>,
 ) -> Result<Vec<Arc<Publisher>>, Refusal> {
-    let Some(owner) = remote_owner(node, service) else {
-        return Ok(local(node, service, address, 0).await?.publishers);
-    };
-    let query = PublishersAt(service.clone(), address.cloned());
-    match ask(node, owner, query).await {
-        Ok(answer) => answer,
-        Err(_) => from_digest(node, owner, service).await,
+    let mut publishers = from_any_copy(node, service, address).await?;
+    let own = OwnPublishers::read(node, Selection::DataInfoId(service.clone()))
+        .await
+        .map_err(|it| unavailable(&it.to_string()))?;
+    publishers.retain(|it| !own.replaces(service, it));
+    publishers.extend(own.of(service).cloned());
+    Ok(publishers)
+}
+
+async fn from_any_copy(
+    node: &dyn AdminNode,
+    service: &DataInfoId,
+    address: Option<&InstanceAddress>,
+) -> Result<Vec<Arc<Publisher>>, Refusal> {
+    let mut sources = CopySources::new(node);
+    while let Some((slot, row)) = node.slot_of(service) {
+        let source = sources
+            .choose(node.monotonic(), slot, &row)
+            .ok_or_else(|| unavailable("no node with a copy responded"))?;
+        let result = if sources.is_local(source) {
+            from_local_copy(node, service, address).await
+        } else {
+            match sources
+                .ask(source, PublishersAt(service.clone(), address.cloned()))
+                .await
+            {
+                Ok(answer) => answer,
+                Err(PeerError::TimedOut) => continue,
+                Err(_) if source == row.owner => {
+                    from_digest(sources.ask(source, Digests(service.clone())).await)
+                }
+                Err(_) => Err(unavailable("its node did not respond")),
+            }
+        };
+        match result {
+            Err(refusal) if refusal.kind == RefusalKind::Unavailable => {
+                sources.exclude(source, [slot])
+            }
+            result => return result,
+        }
+    }
+    from_local_copy(node, service, address).await
+}
+
+async fn from_local_copy(
+    node: &dyn AdminNode,
+    service: &DataInfoId,
+    address: Option<&InstanceAddress>,
+) -> Result<Vec<Arc<Publisher>>, Refusal> {
+    let listed = local(node, service, address, 0).await?;
+    // An isolated node also serves the lists that it has saved.
+    if listed.is_complete || node.facts().is_isolated {
+        Ok(listed.publishers)
+    } else {
+        Err(unavailable("the service is moving to another node"))
     }
 }
 
@@ -119,8 +168,8 @@ pub(crate) async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Vec<u8
             encode(&local_occupancy(node, &service, &address, metadata_bytes).await)
         }
         OverrideQuery::Publishers(service, address) => {
-            let listed = local(node, &service, address.as_ref(), 0).await;
-            encode(&listed.and_then(|listed| within_peer_limit(listed.publishers)))
+            let publishers = from_local_copy(node, &service, address.as_ref()).await;
+            encode(&publishers.and_then(within_peer_limit))
         }
         OverrideQuery::Room(service, bytes) => encode(&has_local_room(node, &service, bytes).await),
         OverrideQuery::Version(id) => encode(&node.meta().provided(&id).map(|it| it.version)),
@@ -182,12 +231,7 @@ async fn local(
 }
 
 /// Reads the publishers from the digest of the admin API, which every release can answer.
-async fn from_digest(
-    node: &dyn AdminNode,
-    owner: NodeId,
-    service: &DataInfoId,
-) -> Result<Vec<Arc<Publisher>>, Refusal> {
-    let by_center = ask(node, owner, Digests(service.clone())).await;
+fn from_digest(by_center: PeerResult<Digests>) -> Result<Vec<Arc<Publisher>>, Refusal> {
     let by_center = by_center.map_err(|_| unavailable("its node did not respond"))?;
     let entries = by_center.into_values().flat_map(|digest| digest.pub_map);
     let publishers = entries.map(|(id, entry)| Publisher {

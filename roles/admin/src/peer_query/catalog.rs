@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 pub enum CatalogPeerQuery {
     /// Its position in the log, and its Nacos port.
     Node,
-    /// One page of the services that it owns.
+    /// One page of the services that it stores.
     Page(PageRequest),
     /// The subscribers of a service among its clients.
     Subscribers(DataInfoId),
     /// The number of its clients of each kind.
     Clients,
-    /// One page of the sorted names of the services that it owns.
+    /// One page of the sorted names of the services that it stores.
     Names(NameQuery),
 }
 

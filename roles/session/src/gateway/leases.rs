@@ -50,6 +50,11 @@ impl Gateway {
         self.table().refuse_if_cut_off()
     }
 
+    /// Whether this node is cut off from its cluster.
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.table().homes().is_isolated()
+    }
+
     /// Whether a session node has a link protocol without lease messages.
     pub(crate) fn has_older_peers(&self) -> bool {
         self.table().homes().has_older_nodes()

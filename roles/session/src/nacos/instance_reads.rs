@@ -57,9 +57,16 @@ impl Nacos {
                 let listed = listed.into_iter();
                 let listed = listed.filter(|it| it.instance.cluster == requested.cluster);
                 let newest = listed.max_by_key(|it| (it.instance.enabled, it.registered_ms));
-                newest.map(|it| it.instance)
+                match newest.map(|it| it.instance) {
+                    // Only the list of an isolated node shows what its clients have deregistered.
+                    Some(instance) if instance.enabled && self.gateway.is_isolated() => {
+                        let list = self.whole_list(&grant, endpoints).await?;
+                        service_info::find_host(&list, &requested).map(|_| instance)
+                    }
+                    newest => newest,
+                }
             }
-            // An isolated node cannot ask the owner, but still has a list.
+            // A node that reaches no copy may still have a list.
             Err(refusal) if refusal.kind == RefusalKind::Unavailable => {
                 let list = self.whole_list(&grant, endpoints).await?;
                 service_info::find_host(&list, &requested).map(|host| Instance {

@@ -175,6 +175,10 @@ impl admin::AdminNode for Control {
         }
     }
 
+    fn late_peers(&self) -> &admin::LatePeers {
+        &self.late_peers
+    }
+
     fn set_state(&self, node: NodeId, state: NodeState) -> Pending<Result<(), ProposalError>> {
         let member = self.member.get().cloned();
         let change = TableChange::State { node, state };

@@ -4,6 +4,7 @@
 //! is no direct link.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use rollcall_core::meta::UPGRADE_PROTOCOL;
 use rollcall_core::meta::consensus::NotCommitted;
 use rollcall_core::model::names::NodeId;
 use rollcall_core::query::CoreCounts;
+use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::interfaces;
 use rollcall_meta::database::{decode, encode};
@@ -231,12 +233,31 @@ impl ClusterMember {
         Box::pin(async move { response.await.unwrap_or(Err(PeerError::Unreachable)) })
     }
 
+    /// Prefers the leader. A frozen relay keeps its link for seconds, so a late one is avoided.
     async fn send_via_relay(&self, request: &NodeRequest) -> Result<Vec<u8>, PeerError> {
-        let connected = self.links.nodes();
-        let leader = self.leader().filter(|leader| connected.contains(leader));
-        let relay = leader.or(connected.first().copied());
-        self.send_request(relay.ok_or(PeerError::Unreachable)?, request)
-            .await
+        let now = Clock::monotonic();
+        let leader = self.leader();
+        let rank = |&relay: &NodeId| {
+            // Only meta nodes have links to all others.
+            let is_meta = self.state().node(relay).is_some_and(|it| it.roles.meta);
+            (
+                !is_meta,
+                self.late_relays.late_at(now, relay),
+                Some(relay) != leader,
+            )
+        };
+        let relay = self
+            .links
+            .nodes()
+            .into_iter()
+            .min_by_key(rank)
+            .ok_or(PeerError::Unreachable)?;
+        let mut response = pin!(self.send_request(relay, request));
+        if let Some(response) = rt::timeout(limits::RELAY_LATE_AFTER, &mut response).await {
+            return response;
+        }
+        self.late_relays.insert(Clock::monotonic(), relay);
+        response.await
     }
 
     async fn send_request(

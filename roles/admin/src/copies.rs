@@ -1,0 +1,167 @@
+//! Chooses the node from which a read takes each slot.
+//!
+//! Clients wait less long than a failover can take, and without a majority there is none. A read therefore
+//! turns from a silent owner to the first replica, which has all confirmed changes, and then to the
+//! followers. A node answers only for the slots that it has wholly, so no result is partial.
+
+mod unconfirmed;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use rollcall_core::cluster::slots::{Slot, SlotRow, SlotTable};
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::NodeId;
+use rollcall_core::query::{Query, QueryResult};
+use rollcall_io::executor::rt;
+
+use crate::gather::{cores, unexpected_answer};
+use crate::node::{AdminNode, QueryError};
+use crate::peer_query::PeerError;
+use crate::peers::{PeerQuery, PeerResult, ask};
+
+pub(crate) use unconfirmed::OwnPublishers;
+
+/// What one read has learned about the nodes that have copies.
+pub(crate) struct CopySources<'a> {
+    node: &'a dyn AdminNode,
+    me: Option<NodeId>,
+    is_isolated: bool,
+    /// The number of timeouts of each node.
+    timeouts: RefCell<BTreeMap<NodeId, usize>>,
+    /// The nodes that cannot answer for a slot.
+    excluded: BTreeSet<(NodeId, Slot)>,
+}
+
+impl<'a> CopySources<'a> {
+    pub(crate) fn new(node: &'a dyn AdminNode) -> Self {
+        Self {
+            node,
+            me: node.cluster().map(|it| it.node),
+            is_isolated: node.facts().is_isolated,
+            timeouts: RefCell::default(),
+            excluded: BTreeSet::new(),
+        }
+    }
+
+    pub(crate) fn is_local(&self, source: NodeId) -> bool {
+        self.me == Some(source)
+    }
+
+    /// The best remaining node for a slot.
+    pub(crate) fn choose(&self, now: Instant, slot: Slot, row: &SlotRow) -> Option<NodeId> {
+        let timeouts = self.timeouts.borrow();
+        // Every other copy of some slot has had its longer attempt before that.
+        if timeouts
+            .values()
+            .any(|&count| count >= limits::READ_ATTEMPT_TIMEOUTS.len())
+        {
+            return None;
+        }
+        row.holders()
+            .filter(|&source| !self.excluded.contains(&(source, slot)))
+            .min_by_key(|&source| {
+                let is_cut_off = self.is_isolated && !self.is_local(source);
+                (
+                    timeouts.get(&source),
+                    self.node.late_peers().late_at(now, source),
+                    is_cut_off,
+                )
+            })
+    }
+
+    /// Groups slots by their best remaining node. Returns `None` if one of them has none.
+    pub(crate) fn assign(
+        &self,
+        table: &SlotTable,
+        slots: impl IntoIterator<Item = Slot>,
+    ) -> Option<BTreeMap<NodeId, BTreeSet<Slot>>> {
+        let now = self.node.monotonic();
+        let mut assigned: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for slot in slots {
+            let source = self.choose(now, slot, table.find_row(slot)?)?;
+            assigned.entry(source).or_default().push(slot);
+        }
+        Some(
+            assigned
+                .into_iter()
+                .map(|(source, slots)| (source, BTreeSet::from_iter(slots)))
+                .collect(),
+        )
+    }
+
+    /// Stops choosing a node for these slots.
+    pub(crate) fn exclude(&mut self, source: NodeId, slots: impl IntoIterator<Item = Slot>) {
+        self.excluded
+            .extend(slots.into_iter().map(|slot| (source, slot)));
+    }
+
+    /// Lets the excluded nodes be chosen again.
+    pub(crate) fn readmit_all(&mut self) {
+        self.excluded.clear();
+    }
+
+    /// Sends a query at once. After a timeout, the peer is chosen only if no other node is better.
+    pub(crate) fn ask<Q: PeerQuery>(
+        &self,
+        peer: NodeId,
+        query: Q,
+    ) -> impl Future<Output = PeerResult<Q>> {
+        let attempt = self
+            .timeouts
+            .borrow()
+            .get(&peer)
+            .copied()
+            .unwrap_or_default();
+        let timeout = limits::READ_ATTEMPT_TIMEOUTS
+            .get(attempt)
+            .copied()
+            .unwrap_or_default();
+        let deadline = self.node.monotonic() + timeout;
+        let response = ask(self.node, peer, query);
+        async move {
+            let response = rt::timeout(deadline.since(self.node.monotonic()), response).await;
+            if let None | Some(Err(PeerError::TimedOut)) = response {
+                self.timeouts.borrow_mut().insert(peer, attempt + 1);
+                self.node.late_peers().insert(self.node.monotonic(), peer);
+            }
+            response.unwrap_or(Err(PeerError::TimedOut))
+        }
+    }
+}
+
+/// Those of `slots` of which this node has no whole copy. `None` stands for a standalone node.
+pub(crate) async fn lacking_slots(
+    node: &dyn AdminNode,
+    slots: Option<&BTreeSet<Slot>>,
+) -> Result<BTreeSet<Slot>, QueryError> {
+    let (Some(slots), Some(table), Some(cluster)) = (slots, node.slot_table(), node.cluster())
+    else {
+        return Ok(slots.cloned().unwrap_or_default());
+    };
+    let mut lacking = BTreeSet::new();
+    let mut has_replicas = false;
+    for &slot in slots {
+        match table.find_row(slot) {
+            Some(row) if row.is_complete && row.owner == cluster.node => {}
+            Some(row) if row.holders().any(|it| it == cluster.node) => has_replicas = true,
+            _ => {
+                lacking.insert(slot);
+            }
+        }
+    }
+    // The table does not show whether a replica has arrived.
+    for core in cores(node).filter(|_| has_replicas) {
+        match node.query_core(core, Query::LackingSlots).await? {
+            QueryResult::LackingSlots(Some(of_core)) => {
+                lacking.extend(of_core.into_iter().filter(|it| slots.contains(it)))
+            }
+            // The node serves the data that it has saved with this table.
+            QueryResult::LackingSlots(None) if node.facts().is_isolated => {}
+            QueryResult::LackingSlots(None) => return Ok(slots.clone()),
+            other => return Err(unexpected_answer(core, &other)),
+        }
+    }
+    Ok(lacking)
+}
