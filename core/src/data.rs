@@ -23,6 +23,7 @@ mod interests;
 pub mod journal;
 mod memory;
 mod outbox;
+mod persistent;
 mod previous_processes;
 mod queries;
 mod recent_changes;

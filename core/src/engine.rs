@@ -16,6 +16,7 @@
 
 mod observer;
 mod output;
+mod stored;
 
 use std::sync::Arc;
 
@@ -30,6 +31,8 @@ use crate::support::tables::Seed;
 
 pub use observer::{NoObserver, Observer};
 pub use output::{ClientEffect, FederationEffect, Output};
+pub use stored::StoredHandler;
+use stored::StoredState;
 
 /// Rounds of timeouts in one turn, after which the driver serves its sockets again.
 const ROUNDS_PER_TURN: usize = 3;
@@ -62,6 +65,7 @@ pub struct Engine<O = NoObserver> {
     now: Now,
     session: Session,
     data: Data,
+    stored: StoredState,
     /// The incarnation under which this core talks to peers. `None` until the first slot table.
     incarnation: Option<Incarnation>,
     /// Events that the session has not handled yet; at most `EVENT_BATCH`.
@@ -90,6 +94,7 @@ impl<O: Observer> Engine<O> {
             now,
             session,
             data,
+            stored: StoredState::default(),
             incarnation: None,
             queued: Vec::with_capacity(EVENT_BATCH),
             session_effects: Vec::new(),
@@ -192,6 +197,7 @@ impl<O: Observer> Engine<O> {
     /// session, which may send to the shard in response.
     pub fn install_table(&mut self, incarnation: Incarnation, table: &Arc<SlotTable>) {
         self.settle();
+        self.stored().on_table(table);
         if let Some(previous) = self.incarnation.replace(incarnation) {
             if previous != incarnation {
                 self.data.set_incarnation(incarnation);
@@ -236,6 +242,7 @@ impl<O: Observer> Engine<O> {
     pub fn install_saved_table(&mut self, table: &Arc<SlotTable>) {
         let EngineOptions { me, seed, .. } = self.options;
         self.settle();
+        self.stored().on_table(table);
         self.session
             .join(self.now, seed, Arc::clone(table), &mut self.session_effects);
         // The previous incarnation is gone too, and may be the only node of the table.
@@ -267,6 +274,7 @@ impl<O: Observer> Engine<O> {
     pub fn set_peer_protocol(&mut self, node: NodeId, protocol: u8) {
         self.data.set_peer_protocol(node, protocol);
         self.session.set_peer_protocol(node, protocol);
+        self.stored().on_cluster_changed();
     }
 
     /// This core's link to a peer was established, so its earlier messages to that peer may be lost.
@@ -296,6 +304,7 @@ impl<O: Observer> Engine<O> {
         self.settle();
         self.session
             .set_unreachable(self.now, nodes, &mut self.session_effects);
+        self.stored().on_cluster_changed();
         self.settle();
     }
 

@@ -26,6 +26,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::cluster::link::PeerProtocols;
+use crate::cluster::link::PeerProtocols;
 use crate::cluster::peer_message::RetainedPuts;
 use crate::cluster::slots::SlotTable;
 use crate::data::Data;
@@ -35,6 +36,7 @@ use crate::meta::MetaState;
 use crate::model::clients::ClientSelector;
 use crate::model::memory::SessionMemory;
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeId, Scope};
+use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 use crate::query::topic::{Projection, TopicKey};
 use crate::query::{self, CoreCounts, Query};
@@ -107,6 +109,30 @@ impl Session {
     /// Records the protocol version of the link to a peer.
     pub(crate) fn set_peer_protocol(&mut self, node: NodeId, protocol: u8) {
         self.context.protocols.set(node, protocol);
+    }
+
+    pub(crate) fn peer_protocols(&self) -> &PeerProtocols {
+        &self.context.protocols
+    }
+
+    pub(crate) fn is_cluster_node(&self) -> bool {
+        self.context.options.is_cluster_node
+    }
+
+    /// Whether this core serves a service in degraded mode.
+    pub(crate) fn is_degraded(&self, service: &DataInfoId) -> bool {
+        self.service_side.is_degraded(service)
+    }
+
+    /// Handles a change of a persistent instance in this core's shard. `deregistered` is the
+    /// publisher that the shard has removed at its client's request.
+    pub(crate) fn on_persistent_changed(
+        &mut self,
+        service: &DataInfoId,
+        deregistered: Option<&Publisher>,
+    ) {
+        self.service_side
+            .on_persistent_changed(service, deregistered);
     }
 
     /// The registrations in flight that this node's replicas will need. `None` on a standalone node.

@@ -141,7 +141,7 @@ stats! {
             tls_faults = "failed",
         }
 
-        /// Publishers registered by clients of this node.
+        /// Publishers registered by clients of this node, and the persistent instances of the slots that it serves.
         Gauge "publishers" { publishers }
         /// Subscribers registered by clients of this node.
         Gauge "subscribers" { subscribers }

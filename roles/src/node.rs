@@ -36,6 +36,7 @@ use rollcall_base::runtime::messages::MeshMessage;
 use rollcall_base::runtime::tls::NodeTls;
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::data::journal::Durability;
+use rollcall_core::gateway::stored::ListingOptions;
 use rollcall_core::limits;
 use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::{Name, NodeCore, NodeId};
@@ -359,6 +360,14 @@ fn session_options(config: &Config, memory: MemoryShares) -> SessionOptions {
     }
 }
 
+fn listing_options(config: &Config) -> ListingOptions {
+    ListingOptions {
+        zone: Name::from(config.node.zone.as_str()),
+        visibility: config.nacos.visibility(),
+        ..ListingOptions::default()
+    }
+}
+
 impl CorePlan {
     fn new(
         config: &Config,
@@ -416,6 +425,7 @@ impl CorePlan {
                 admin_state: Arc::new(
                     Arc::unwrap_or_clone(persisted.admin_state).with_configs(Default::default()),
                 ),
+                listing: listing_options(config),
                 settings_lost: persisted.settings_lost,
                 zone: Name::from(config.node.zone.as_str()),
                 cancel_policy: CancelPolicy {

@@ -125,7 +125,7 @@ fn the_end_of_a_restart_grace_period_leaves_live_claims() {
 }
 
 #[test]
-fn a_persistent_instance_stays_when_its_home_restarts_with_an_earlier_clock() {
+fn a_persistent_instance_stays_when_a_node_restarts_with_an_earlier_clock() {
     seeds_hold(&[3_595, 101_053]);
 }
 

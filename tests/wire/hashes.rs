@@ -1,13 +1,10 @@
 //! Golden values of the hashes that are sent or stored. A separate program computed them from the
 //! definitions in `docs/architecture/formats.md`. Private hashes have such tests beside their code.
 
-use rollcall_core::gateway::Guard;
 use rollcall_core::gateway::homes::{HomeCandidate, Homes, LeaseSubject};
-use rollcall_core::gateway::stored::{StoredHomeCandidate, StoredHomes, StoredListing};
-use rollcall_core::machine::Instant;
-use rollcall_core::meta::{MetaCommand, MetaState};
+use rollcall_core::gateway::stored::{StoredHomeCandidate, StoredHomes};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeCore, NodeId, RegisterId};
-use rollcall_core::protocol::nacos::{Instance, NacosService, PersistentInstance};
+use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::protocol::{dns, json};
 
 /// The result of [`homes`] when the score is a CRC-32.
@@ -82,28 +79,13 @@ fn the_home_of_a_lease_is_as_specified() {
 #[test]
 fn the_home_of_a_persistent_instance_is_as_specified() {
     let found = homes(|port, me| {
-        let stored = PersistentInstance {
-            service: NacosService {
-                name: "shop".to_owned(),
-                ..NacosService::default()
-            },
-            instance: Instance::parse(&format!("10.0.0.7:{port}")).unwrap(),
-        };
-        let put = MetaCommand::Put {
-            data_info_id: stored.id(0),
-            version: 1,
-            value: stored.value(None::<&()>),
-        };
-        let (mut meta, mut listing) = (MetaState::default(), StoredListing::default());
-        meta.apply(put).unwrap();
+        let instance = Instance::parse(&format!("10.0.0.7:{port}")).unwrap();
         let nodes = (1..=5).map(NodeId).map(|node| StoredHomeCandidate {
             node,
             is_peer: node != me,
             is_stopping: false,
         });
-        listing.set_homes(StoredHomes(nodes.collect()));
-        listing.reload_all(Instant(1), &meta, &Guard::default());
-        !listing.is_empty()
+        StoredHomes(nodes.collect()).is_here(&instance)
     });
 
     assert_eq!(found, HOMES_BY_CRC);

@@ -13,6 +13,7 @@ use super::capacity::ShardCapacity;
 use super::history::ShardHistory;
 use super::journal::Journal;
 use super::outbox::SessionOutbox;
+use super::persistent::PersistentInstances;
 use super::recent_changes::RecentChanges;
 use super::retention::Retention;
 use super::retention::empty_datums::EmptyDatums;
@@ -33,6 +34,7 @@ pub(super) struct ShardState {
     pub(super) empty_datums: EmptyDatums,
     pub(super) protection: ListProtection,
     pub(super) retention: Retention,
+    pub(super) persistent: PersistentInstances,
     /// The number and size of the listed publishers.
     pub(super) stored: PublisherTotals,
     pub(super) capacity: ShardCapacity,
@@ -53,6 +55,7 @@ impl ShardState {
             empty_datums: EmptyDatums::default(),
             protection: ListProtection::default(),
             retention: Retention::default(),
+            persistent: PersistentInstances::default(),
             stored: PublisherTotals::default(),
             capacity: ShardCapacity::default(),
             journal,

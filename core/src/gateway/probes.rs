@@ -8,9 +8,11 @@ mod health;
 mod node_ports;
 mod policy;
 mod schedule;
+mod shares;
 
 pub(super) use health::ProbeHealth;
 pub use health::ProbeResult;
 pub use node_ports::NodePorts;
 pub use policy::{ClusterPorts, ProbeNetworks, ProbePolicy, SkipReason};
 pub(super) use schedule::ProbeSchedule;
+pub use shares::ProbeShares;

@@ -1,13 +1,14 @@
 //! Persistent instances and service settings, which stay until a client removes them.
 //!
 //! ```text
-//! request ──► any core ──► StoredWriter ──► meta state ──► StoredListing ──► publish, probe
-//!                          (control executor)  (every node)   (the instance's home node)
+//! request ──► any core ──► StoredWriter ──► meta state ──► StoredListing ──► list, probe
+//!                       (control executor)  (every node)  (every home core)  (the slot's owner)
 //! ```
 //!
 //! Each value records its [`Author`] in JSON fields that older releases ignore.
 
 mod author;
+mod change;
 mod homes;
 mod instances;
 mod listing;
@@ -15,8 +16,11 @@ mod settings;
 mod writer;
 
 pub use author::Author;
-pub use homes::{StoredHomeCandidate, StoredHomes};
-pub use listing::{ListingEffect, Probe, StoredListing};
+pub(crate) use change::{InstanceChange, InstanceKey, RegisteredInstance};
+pub(crate) use homes::HomeRequest;
+pub use homes::{HomePublisher, OWNER_LISTING_PROTOCOL, StoredHomeCandidate, StoredHomes};
+pub(crate) use listing::{ListingCore, StoredListing};
+pub use listing::{ListingEffect, ListingOptions, Probe};
 pub use writer::{StoredChange, StoredWrite, StoredWriter, WriteStep};
 
 #[cfg(test)]

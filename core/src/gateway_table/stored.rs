@@ -1,9 +1,9 @@
-//! Publishes the persistent instances whose home is this node, on one connection. No client would
-//! repeat such a registration, so it is repeated here until the session accepts it.
+//! Publishes the persistent instances whose home is this node, for slot owners of earlier releases. No
+//! client would repeat such a registration, so it is repeated here until the session accepts it.
 
 use std::collections::BTreeMap;
 
-use crate::gateway::stored::{Author, ListingEffect, StoredListing};
+use crate::gateway::stored::{Author, HomePublisher, HomeRequest};
 use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::session::RefusalReason;
 
@@ -22,39 +22,37 @@ pub(super) struct StoredState {
 }
 
 impl<H: GatewayHost> GatewayTable<H> {
-    /// Carries out the listing's changes of instances, and returns its other effects.
-    pub fn publish_stored(&mut self, listing: &mut StoredListing) -> Vec<ListingEffect> {
-        let (connection, mut others) = (self.stored_connection(listing), Vec::new());
-        for effect in listing.take_effects() {
-            match (effect, connection) {
-                (ListingEffect::Publish(grant, name, text, cause), Some(id)) => {
+    /// Carries out the requests of a home.
+    pub fn publish_stored(&mut self, home: &mut HomePublisher) {
+        let connection = self.stored_connection(home);
+        for request in std::mem::take(&mut home.requests) {
+            match (request, connection) {
+                (HomeRequest::Publish(grant, name, text, cause), Some(id)) => {
                     self.explain_publish(id, &grant, &name, cause);
                     self.submit_stored(id, Publication { grant, name, text });
                 }
-                (ListingEffect::Remove(grant, name, cause), Some(id)) => {
+                (HomeRequest::Remove(grant, name, cause), Some(id)) => {
                     self.stored
                         .unlisted
                         .remove(&(grant.service().clone(), grant.scope(&name)));
                     self.remove(id, &grant, &name, cause);
                 }
                 // The next connection publishes what is listed then.
-                (ListingEffect::Publish(..) | ListingEffect::Remove(..), None) => {}
-                (other, _) => others.push(other),
+                (_, None) => {}
             }
         }
-        others
     }
 
     /// The open connection. It can be closed like any client's; its successor publishes everything.
-    fn stored_connection(&mut self, listing: &mut StoredListing) -> Option<ConnectId> {
+    fn stored_connection(&mut self, home: &mut HomePublisher) -> Option<ConnectId> {
         if self.stored.connection.is_some_and(|id| !self.is_open(id)) {
             self.stored = StoredState::default();
         }
-        if self.stored.connection.is_none() && !listing.is_empty() && !self.condition.is_stopping {
+        if self.stored.connection.is_none() && !home.is_empty() && !self.condition.is_stopping {
             match self.open(ClientKind::Stored, Author::ADDRESS, Author::ADDRESS) {
                 Ok(id) => {
                     self.stored.connection = Some(id);
-                    listing.republish();
+                    home.republish();
                 }
                 Err(refusal) => self.emit(GatewayEffect::StoredRefused(String::new(), refusal)),
             }

@@ -27,7 +27,7 @@ pub const NODE_PORTS_TTL: Duration = Duration::from_secs(10);
 pub const NODE_PORTS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long probes avoid the ports of a node that is no longer a member.
 pub const DEPARTED_NODE_PORTS_TTL: Duration = Duration::from_secs(3_600);
-/// Maximum number of stored values that a core reloads in one turn.
+/// Maximum number of stored values that a core reloads in one turn, and of instances that it reviews.
 pub const STORED_RELOAD_SLICE_MAX: usize = 256;
 /// Maximum number of persistent instances that one round of probes visits or hands over, and that one
 /// write searches for an instance to evict.

@@ -374,6 +374,7 @@ impl Membership {
         let has_changed = matches!(outcome, Ok(ClusterApplied::Changed { .. }));
         match command {
             ClusterCommand::Admin(command) if is_in_sync && outcome.is_ok() => {
+                self.slots.install_before(&command, self.log.state(), out);
                 out.push(Action::ApplySettings(command));
             }
             ClusterCommand::Adopt(_) if is_in_sync && outcome.is_ok() => {

@@ -125,6 +125,18 @@ impl Holder {
         ..Self::RESTORED
     };
 
+    /// The holder of a persistent instance, which the owner of its slot lists without a session.
+    /// Earlier releases take it for a gateway connection of a session that is down.
+    pub const OWNER: Self = Self {
+        incarnation: 2,
+        connect_id: ConnectId {
+            core: CoreId(0),
+            slot: ConnectId::FIRST_GATEWAY_SLOT,
+            generation: 0,
+        },
+        ..Self::RESTORED
+    };
+
     /// Returns whether both connections belong to the same incarnation of one session node.
     pub fn is_same_session(self, other: Self) -> bool {
         (self.node, self.incarnation) == (other.node, other.incarnation)

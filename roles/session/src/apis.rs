@@ -72,8 +72,8 @@ pub struct ClientApis {
     pub gateway: Rc<Gateway>,
     /// The Nacos front end.
     pub nacos: Rc<Nacos>,
-    /// Only the first core publishes and probes persistent instances.
-    pub stored: Option<Rc<StoredInstances>>,
+    /// The probes of persistent instances.
+    pub stored: Rc<StoredInstances>,
     http: Rc<HttpApi>,
     /// Serves both HTTP APIs.
     http_server: RefCell<Option<HttpServer>>,
@@ -101,9 +101,8 @@ impl ClientApis {
             admission,
         };
         let gateway = Rc::new(Gateway::new(core, wake_handle, seed, gateway_options));
-        let stored = || StoredInstances::new(Rc::clone(&gateway), options.probe_networks);
         Rc::new(Self {
-            stored: (core == CoreId(0)).then(stored),
+            stored: StoredInstances::new(Rc::clone(&gateway), options.probe_networks),
             nacos: Rc::new(Nacos::new(
                 Rc::clone(&gateway),
                 options.traced_clients,
@@ -150,9 +149,6 @@ impl ClientApis {
     /// Closes the listeners, at the start of a drain.
     pub fn stop_accepting(&self) {
         self.nacos.stop_accepting();
-        if let Some(stored) = &self.stored {
-            stored.stop();
-        }
         self.gateway.update(Table::stop);
         if let Some(server) = self.http_server.take() {
             rt::spawn(async {

@@ -22,6 +22,7 @@ use rollcall_base::runtime::config_feed::ConfigFeed;
 use rollcall_base::runtime::messages::ToCore;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::cluster::link::Backoff;
+use rollcall_core::gateway::stored::StoredWriter;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::ClusterId;
 use rollcall_core::meta::config::{ConfigCommand, ConfigKey, ConfigStore};
@@ -176,6 +177,12 @@ impl AdminSettings {
             entries: Vec::new(),
             overwrite: false,
         }))
+    }
+
+    /// The replies arrive when all cores have applied the current stored values.
+    pub(crate) fn sync_values(&self) -> CoreReplies {
+        self.cores
+            .request_all(|ticket| ToCore::Apply(ticket, StoredWriter::barrier()))
     }
 
     /// Replaces the whole state, here and on the cores.

@@ -170,7 +170,8 @@ impl Worker {
         self.load_keys();
         self.load_nacos_settings();
         if self.transport.links.is_none() {
-            self.update_stored(|instances, meta| instances.start_standalone(meta));
+            self.handler.engine.set_time(Clock::now());
+            self.handler.engine.stored().serve_standalone();
         }
         let mut due_at = NEVER;
         while !self.is_stopped() {

@@ -88,6 +88,21 @@ fn an_instance_is_listed_on_every_node_only_while_its_key_allows_it() {
 }
 
 #[test]
+fn a_query_includes_the_change_of_its_node_although_the_owner_has_no_session() {
+    let cluster = Cluster::new();
+    let roles = ["meta,session", "meta,data", "meta,data"];
+    let nodes = cluster.start_all_with(|index, it| it.with_nacos().set("node.roles", roles[index]));
+    let client = HttpClient::new(&nodes[0]);
+
+    for port in 80..90 {
+        client.ok("POST", "instance", &instance(port));
+        assert_eq!(client.ports(), [u64::from(port)]);
+        client.ok("DELETE", "instance", &instance(port));
+        assert!(client.ports().is_empty());
+    }
+}
+
+#[test]
 fn an_instance_that_an_earlier_release_stored_stays_listed() {
     let node = node(1);
     let instance_text = "provider.invalid:80?nacos.ephemeral=false";

@@ -8,6 +8,7 @@ mod go;
 mod grpc;
 mod http;
 mod lists;
+mod persistent;
 mod provider;
 mod python;
 mod settings;
@@ -33,6 +34,7 @@ pub(super) use gateway::{GatewayInput, SimGateway};
 use grpc::GrpcState;
 use http::HttpState;
 use lists::{Consumer, InstanceList};
+use persistent::ProbedServices;
 use provider::{Intent, Provider};
 use settings::SettingsWriter;
 
@@ -175,6 +177,7 @@ pub(super) struct Fleet {
     last_ticket: u64,
     inbox: Vec<Delivery>,
     settings: SettingsWriter,
+    probed: ProbedServices,
     checks: FleetChecks,
 }
 
@@ -205,6 +208,7 @@ impl Fleet {
             last_ticket: 0,
             inbox: Vec::new(),
             settings: SettingsWriter::default(),
+            probed: ProbedServices::new(now),
             checks: FleetChecks::default(),
         }
     }

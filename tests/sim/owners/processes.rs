@@ -9,6 +9,7 @@ use std::time::Duration;
 use rollcall_core::cluster::link::Advertised;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::engine::{Engine, EngineOptions};
+use rollcall_core::gateway::stored::ListingOptions;
 use rollcall_core::history::{BlockPool, Recorder};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::{ClusterId, NodeRecord};
@@ -214,8 +215,12 @@ impl ClusterWorld {
             trace_label: self.is_traced.then(|| format!("n{} {core:?}", index + 1)),
         };
         let options = EngineOptions { me, cores, seed };
-        let engine = Engine::new(options, self.now_at(index), session, data, observer);
-        let gateway = || SimGateway::new(engine.now(), core, seed, node.roles.session);
+        let mut engine = Engine::new(options, self.now_at(index), session, data, observer);
+        engine.stored().load(ListingOptions {
+            zone: "zone".into(),
+            ..ListingOptions::default()
+        });
+        let gateway = || SimGateway::new(engine.now(), core, seed);
         let gateway = self.scenario.has_fleet.then(gateway);
         SimWorker::start(engine, disk, gateway)
     }

@@ -24,6 +24,7 @@ use super::previous_replicas::{InterruptedWait, OwnCopy};
 use super::reconcile::Reconciler;
 use super::replica::ReplicaProgress;
 use super::streams::StreamSender;
+use crate::data::persistent::PersistentWriter;
 use crate::data::{Effect, ShardState, ShardWriter};
 
 /// Moves the slots of a shard through the phases of ownership.
@@ -429,6 +430,9 @@ impl<'a> TakeoverHandler<'a> {
         for node in restarted {
             self.sender().start_stream(node, slot, base, out);
         }
+        let hashes = self.cluster.table.count().hashes(slot);
+        let inherited = self.state.datums.ids_in_slot(slot);
+        PersistentWriter(self.writer()).take_over(now, hashes, inherited);
         for (session, input) in queued {
             self.on_input(now, slot, session, input, out);
         }

@@ -95,7 +95,9 @@ impl Deregistration {
         out: &mut Vec<Effect>,
     ) {
         let datum = writer.state.datums.get(&self.service).into_iter();
-        let claims = datum.flat_map(|it| it.claims_to(&self.id));
+        let claims = datum
+            .flat_map(|it| it.claims_to(&self.id))
+            .filter(|it| it.holder != Holder::OWNER);
         let is_unclaimed = self.precedence == Precedence::UNCLAIMED;
         let latest = self.latest_timestamp();
         let older = claims.filter(|it| is_unclaimed || it.precedence.timestamp <= latest);

@@ -29,7 +29,7 @@ impl GraceGroup {
     }
 
     fn is_down(self, table: &SlotTable) -> bool {
-        table.session(self.node) != Some(self.incarnation)
+        self != Self::of(Holder::OWNER) && table.session(self.node) != Some(self.incarnation)
     }
 
     /// An operator who has shortened the grace period wants that for all clients.

@@ -28,35 +28,25 @@ impl ProbeResult {
 /// What the probes of an instance have shown.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::gateway) struct ProbeHealth {
-    /// `None` while the instance has the health that it was registered with.
-    verdict: Option<bool>,
-    /// The number of consecutive probes that contradicted the health.
-    contrary_results: u32,
-    was_probed: bool,
+    /// Whether the last probe has passed.
+    has_passed: Option<bool>,
+    /// The number of consecutive probes with that outcome.
+    streak: u32,
 }
 
 impl ProbeHealth {
-    /// The health of an instance that was registered with the health `registered`.
-    pub(in crate::gateway) fn is_healthy(self, registered: bool) -> bool {
-        self.verdict.unwrap_or(registered)
-    }
-
-    /// Records the result of a probe. Returns true if the health changed.
-    pub(in crate::gateway) fn record(&mut self, result: ProbeResult, registered: bool) -> bool {
-        // The first probe follows the registration closely, and the port may not be open yet.
-        let was_probed = std::mem::replace(&mut self.was_probed, true);
+    /// Records the result of a probe. Returns the health, if the latest results prove one.
+    pub(in crate::gateway) fn record(&mut self, result: ProbeResult) -> Option<bool> {
         let has_passed = result == ProbeResult::Passed;
-        if has_passed == self.is_healthy(registered) {
-            self.contrary_results = 0;
-            return false;
+        let previous = self.has_passed.replace(has_passed);
+        if previous != Some(has_passed) {
+            self.streak = 0;
         }
-        self.contrary_results += 1;
-        let is_confirmed = self.contrary_results >= limits::NACOS_HEALTH_CHECK_THRESHOLD
-            || was_probed && result == ProbeResult::Refused;
-        if is_confirmed {
-            (self.verdict, self.contrary_results) = (Some(has_passed), 0);
-        }
-        is_confirmed
+        self.streak = self.streak.saturating_add(1);
+        // The first probe may follow the registration closely, when the port is not open yet.
+        let is_proven = self.streak >= limits::NACOS_HEALTH_CHECK_THRESHOLD
+            || previous.is_some() && result == ProbeResult::Refused;
+        is_proven.then_some(has_passed)
     }
 }
 
@@ -66,11 +56,14 @@ mod tests {
     use super::*;
 
     /// The positions of the results that change the health.
-    fn changes(registered: bool, results: &[ProbeResult]) -> Vec<usize> {
+    fn changes(mut is_healthy: bool, results: &[ProbeResult]) -> Vec<usize> {
         let mut health = ProbeHealth::default();
         let positions = 0..results.len();
         positions
-            .filter(|&at| health.record(results[at], registered))
+            .filter(|&at| {
+                let proven = health.record(results[at]);
+                proven.is_some_and(|it| std::mem::replace(&mut is_healthy, it) != it)
+            })
             .collect()
     }
 

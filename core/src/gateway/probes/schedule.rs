@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use crate::limits;
 use crate::machine::Instant;
 
+use super::shares::ProbeShares;
+
 /// The due times of the probed instances, which are identified by `K`.
 #[derive(Debug)]
 pub(in crate::gateway) struct ProbeSchedule<K> {
@@ -16,6 +18,7 @@ pub(in crate::gateway) struct ProbeSchedule<K> {
     /// The hosts, by their first due time.
     hosts: BTreeSet<(Instant, IpAddr)>,
     running: usize,
+    shares: ProbeShares,
 }
 
 impl<K> Default for ProbeSchedule<K> {
@@ -25,17 +28,26 @@ impl<K> Default for ProbeSchedule<K> {
             by_host: BTreeMap::new(),
             hosts: BTreeSet::new(),
             running: 0,
+            shares: ProbeShares::default(),
         }
     }
 }
 
 impl<K: Ord + Clone> ProbeSchedule<K> {
+    pub(in crate::gateway) fn new(shares: ProbeShares) -> Self {
+        Self {
+            shares,
+            ..Self::default()
+        }
+    }
+
     pub(in crate::gateway) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Schedules an instance, in place of its previous entry.
     pub(in crate::gateway) fn insert(&mut self, key: K, host: IpAddr, due: Instant) {
+        self.shares.add(host);
         self.remove(&key);
         self.entries.insert(key.clone(), (host, due));
         self.change_host(host, |instances| {
@@ -45,6 +57,7 @@ impl<K: Ord + Clone> ProbeSchedule<K> {
 
     pub(in crate::gateway) fn remove(&mut self, key: &K) {
         if let Some((host, due)) = self.entries.remove(key) {
+            self.shares.remove(host);
             self.change_host(host, |instances| {
                 instances.remove(&(due, key.clone()));
             });
@@ -64,12 +77,15 @@ impl<K: Ord + Clone> ProbeSchedule<K> {
             .take(limits::STORED_SCAN_MAX)
             .collect();
         let mut visits = 0..limits::STORED_SCAN_MAX;
+        let running_max = self.shares.running_max(self.entries.len());
         for host in due {
+            let own = self.by_host.get(&host).map_or(0, BTreeSet::len);
+            let started_max = self.shares.per_round_max(host, own);
             let mut started = 0;
-            while started < limits::NACOS_HEALTH_CHECKS_PER_HOST_MAX
+            while started < started_max
                 && let Some(key) = self.first_due(host, now)
             {
-                if self.running >= limits::NACOS_HEALTH_CHECKS_MAX || visits.next().is_none() {
+                if self.running >= running_max || visits.next().is_none() {
                     return;
                 }
                 if start(&key) {
@@ -149,6 +165,20 @@ mod tests {
         let of_first = rounds.concat().into_iter().filter(|&key| key < 200);
         assert!(of_first.eq(0..200));
         assert_eq!(rounds[1].len(), limits::NACOS_HEALTH_CHECKS_PER_HOST_MAX);
+    }
+
+    #[test]
+    fn the_cores_of_a_node_share_its_limits() {
+        for (hosts, expected) in [(1, [15, 5]), (1_000, [192, 64])] {
+            let shares = ProbeShares::default();
+            let mut cores = [0..750, 750..1_000].map(|keys| {
+                let mut schedule = ProbeSchedule::new(shares.clone());
+                keys.for_each(|key| schedule.insert(key, host(key % hosts), Instant(0)));
+                schedule
+            });
+
+            assert_eq!(cores.each_mut().map(|it| round(it, 0).len()), expected);
+        }
     }
 
     #[test]

@@ -1,37 +1,49 @@
-//! The persistent instances whose home is this node: publishes them, and tracks their health.
+//! The persistent instances of one core's services: decodes them for the data shard, and probes those
+//! that this node serves.
+//!
+//! All instances are kept, whichever node owns them, so that a takeover decodes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Bound;
 
-use crate::gateway::probes::{ProbeHealth, ProbePolicy, ProbeResult, ProbeSchedule, SkipReason};
-use crate::gateway::{Grant, Guard};
+use crate::auth::AccessKey;
+use crate::gateway::Guard;
+use crate::gateway::probes::{
+    ProbeHealth, ProbePolicy, ProbeResult, ProbeSchedule, ProbeShares, SkipReason,
+};
 use crate::history::Cause;
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::MetaState;
-use crate::model::names::{DataInfoId, RegisterId};
+use crate::model::names::{DataInfoId, Name};
 use crate::protocol::nacos::settings::InstanceCheck;
-use crate::protocol::nacos::{Instance, PersistentInstance, ServiceSettings, register_id};
+use crate::protocol::nacos::{
+    Instance, PersistentInstance, ServiceSettings, Visibility, register_id,
+};
 
 use super::author::Author;
-use super::homes::StoredHomes;
+use super::change::{InstanceChange, InstanceKey, RegisteredInstance};
+use super::homes::{HomePublisher, StoredHomes};
 use super::instances::{AddressRecords, InstanceRecord};
 use super::settings::SettingsRecord;
 
-/// What the node must do for its stored instances.
+const GROUPS: [&str; 2] = [
+    PersistentInstance::STORAGE_GROUP,
+    ServiceSettings::STORAGE_GROUP,
+];
+
+/// What the driver must do for the stored instances.
 #[derive(Debug)]
 pub enum ListingEffect {
-    /// Publish this text.
-    Publish(Grant, RegisterId, String, Cause),
-    /// Stop publishing an instance.
-    Remove(Grant, RegisterId, Cause),
-    /// Run a probe, and pass the result to [`StoredListing::on_probed`].
+    /// Run a probe, and report its result.
     Probe(Probe),
     /// Log that an instance of this service is not probed.
     Skipped(DataInfoId, SocketAddr, SkipReason),
     /// Log that an instance of this service has become reachable, or unreachable.
     HealthChanged(DataInfoId, SocketAddr, bool),
+    /// Log that the list of this service has no room for an instance.
+    NoRoom(DataInfoId),
 }
 
 /// One health probe.
@@ -44,140 +56,214 @@ pub struct Probe {
     pub path: Option<String>,
 }
 
-/// The stored instances that this node lists.
+/// How a node lists and probes persistent instances.
+#[derive(Clone, Debug, Default)]
+pub struct ListingOptions {
+    /// The zone of the instances, unless their cluster determines one.
+    pub zone: Name,
+    /// Whether it does.
+    pub visibility: Visibility,
+    /// The same on all cores of the node.
+    pub probe_shares: ProbeShares,
+}
+
+/// What the listing reads of its core.
+pub(crate) trait ListingCore {
+    fn now(&self) -> Instant;
+    fn meta(&self) -> &MetaState;
+    /// Whether this is the home core of a service.
+    fn has(&self, service: &DataInfoId) -> bool;
+    /// Whether this node owns a service, or serves it in degraded mode.
+    fn serves(&self, service: &DataInfoId) -> bool;
+    /// The health of an instance in this node's copy of its service.
+    fn listed_health(&self, key: &InstanceKey) -> Option<bool>;
+}
+
+/// The stored instances of one core.
 #[derive(Debug, Default)]
-pub struct StoredListing {
+pub(crate) struct StoredListing {
+    /// For the data shard, in order.
+    pub(crate) changes: Vec<(InstanceKey, InstanceChange)>,
+    /// For the driver.
+    pub(crate) effects: Vec<ListingEffect>,
+    pub(crate) home: HomePublisher,
+    options: ListingOptions,
+    guard: Guard,
     /// By the ids of their stored values.
     instances: BTreeMap<DataInfoId, Box<ListedInstance>>,
+    /// The instances that their keys do not allow.
+    dormant: BTreeSet<DataInfoId>,
     /// By service.
     settings: BTreeMap<DataInfoId, SettingsRecord>,
-    /// The ids of the stored values behind `settings`.
-    settings_ids: BTreeSet<DataInfoId>,
-    /// Where the reload of all values continues, if one is running.
-    reload_from: Option<Bound<DataInfoId>>,
-    /// Another reload follows. Restarting the running one could keep it from ever ending.
-    is_reload_outdated: bool,
-    /// Whether an instance may be unlisted because of its key.
-    has_dormant: bool,
-    /// `None` until the node knows its cluster.
-    homes: Option<StoredHomes>,
-    /// The instances whose home has changed, and when this node drops them.
-    moved: BTreeMap<DataInfoId, Instant>,
+    /// The stored values that must be read again.
+    outdated: BTreeSet<DataInfoId>,
+    /// Where the review continues, if one is running. It finds the instances that this node probes.
+    review_from: Option<Bound<DataInfoId>>,
+    /// The next round starts a review. Slots move in many steps, which thus share one.
+    needs_review: bool,
+    served_count: usize,
     schedule: ProbeSchedule<DataInfoId>,
-    effects: Vec<ListingEffect>,
 }
 
 #[derive(Debug)]
 struct ListedInstance {
     record: InstanceRecord,
-    grant: Grant,
-    health: ProbeHealth,
+    key: InstanceKey,
+    is_served: bool,
+    /// `None` unless this node is responsible for its probes.
+    probes: Option<ProbeHealth>,
     /// Why the last due probe was not run.
     skipped: Option<SkipReason>,
 }
 
 impl StoredListing {
-    /// Whether a stored value concerns the listing.
-    pub fn is_relevant(id: &DataInfoId) -> bool {
-        [
-            PersistentInstance::STORAGE_GROUP,
-            ServiceSettings::STORAGE_GROUP,
-        ]
-        .contains(&id.group())
+    pub(crate) fn new(options: ListingOptions) -> Self {
+        Self {
+            schedule: ProbeSchedule::new(options.probe_shares.clone()),
+            options,
+            ..Self::default()
+        }
     }
 
-    /// Whether the node lists no instance.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.instances.is_empty()
     }
 
-    /// Whether an instance has an IP address, and so may need probes.
-    pub fn has_probe_targets(&self) -> bool {
+    /// The number of instances whose service this node serves.
+    pub(crate) fn served_count(&self) -> usize {
+        self.served_count
+    }
+
+    pub(crate) fn has_probe_targets(&self) -> bool {
         !self.schedule.is_empty()
     }
 
-    /// Takes what the node must do, in order.
-    pub fn take_effects(&mut self) -> Vec<ListingEffect> {
-        std::mem::take(&mut self.effects)
+    /// Whether [`Self::advance`] has work.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.is_outdated() || self.review_from.is_some()
     }
 
-    /// Sets the possible homes. Returns true if they have changed, which needs [`Self::reload_all`].
-    pub fn set_homes(&mut self, homes: StoredHomes) -> bool {
-        let has_changed = self.homes.as_ref() != Some(&homes);
-        self.homes = Some(homes);
-        if has_changed {
-            // The reload starts their handovers again.
-            self.moved.clear();
+    /// Whether the shard may lack changes of the meta state.
+    pub(crate) fn is_outdated(&self) -> bool {
+        !self.outdated.is_empty()
+    }
+
+    /// Has [`Self::advance`] read the values that differ between two states.
+    pub(crate) fn on_replaced(&mut self, before: &MetaState, after: &MetaState) {
+        let changed = before.ids_differing_from(after);
+        self.outdated
+            .extend(changed.filter(|it| GROUPS.contains(&it.group())).cloned());
+        self.reload_keys(after);
+    }
+
+    /// Applies a change of one stored value.
+    pub(crate) fn on_changed(&mut self, id: &DataInfoId, core: &impl ListingCore) {
+        if AccessKey::is_key_id(id) {
+            self.reload_keys(core.meta());
+        } else if GROUPS.contains(&id.group()) {
+            self.reload(id, core);
         }
-        has_changed
     }
 
-    /// Begins to reload everything, after a change of the whole state or the homes. Many values need
-    /// calls of [`Self::continue_reload`].
-    pub fn reload_all(&mut self, now: Instant, meta: &MetaState, guard: &Guard) {
-        self.is_reload_outdated = self.is_reloading();
-        self.reload_from.get_or_insert(Bound::Unbounded);
-        self.continue_reload(now, meta, guard);
+    /// Notes that this node may serve other services than before.
+    pub(crate) fn on_slots_changed(&mut self) {
+        self.needs_review = true;
     }
 
-    /// Whether [`Self::continue_reload`] has work.
-    pub fn is_reloading(&self) -> bool {
-        self.reload_from.is_some()
+    pub(crate) fn set_homes(&mut self, homes: StoredHomes) {
+        if self.home.set_homes(homes) {
+            // Restarting a running review could keep it from ever ending.
+            self.needs_review |= self.review_from.is_some();
+            self.review_from.get_or_insert(Bound::Unbounded);
+        }
     }
 
-    /// Reloads the next slice of the values.
-    pub fn continue_reload(&mut self, now: Instant, meta: &MetaState, guard: &Guard) {
-        let Some(start) = self.reload_from.take() else {
+    /// Reads a slice of the outdated values, and reviews a slice of the instances.
+    pub(crate) fn advance(&mut self, core: &impl ListingCore) {
+        let slice = limits::STORED_RELOAD_SLICE_MAX;
+        for id in Vec::from_iter(self.outdated.extract_if(.., |_| true).take(slice)) {
+            self.reload(&id, core);
+        }
+        if let Some(start) = self.review_from.take() {
+            let rest = self.instances.range((start, Bound::Unbounded));
+            let ids = Vec::from_iter(rest.take(slice).map(|(id, _)| id.clone()));
+            ids.iter().for_each(|id| self.review(id, core));
+            self.review_from = ids.get(slice - 1).cloned().map(Bound::Excluded);
+        }
+    }
+
+    /// Starts the probes that are due. Without a policy, they wait.
+    pub(crate) fn run_round(&mut self, now: Instant, policy: Option<&ProbePolicy>) {
+        self.home.drop_moved(now);
+        if self.review_from.is_none() && std::mem::take(&mut self.needs_review) {
+            self.review_from = Some(Bound::Unbounded);
+        }
+        // The settings that turn a probe off may not have been read yet.
+        let Some(policy) = policy.filter(|_| !self.is_outdated()) else {
             return;
         };
-        self.has_dormant &= start != Bound::Unbounded;
-        let (rest, slice) = (
-            (start.as_ref(), Bound::Unbounded),
-            limits::STORED_RELOAD_SLICE_MAX,
-        );
-        let stored = |group| meta.ids_in(group, start.as_ref()).take(slice);
-        let ids: BTreeSet<_> = stored(PersistentInstance::STORAGE_GROUP)
-            .chain(stored(ServiceSettings::STORAGE_GROUP))
-            .chain(self.instances.range(rest).map(|(id, _)| id).take(slice))
-            .chain(self.settings_ids.range(rest).take(slice))
-            .collect();
-        let ids: Vec<_> = ids.into_iter().take(slice).cloned().collect();
-        for id in &ids {
-            self.reload(now, id, meta, guard);
-        }
-        self.reload_from = match ids.get(slice - 1) {
-            Some(last) => Some(Bound::Excluded(last.clone())),
-            None => std::mem::take(&mut self.is_reload_outdated).then_some(Bound::Unbounded),
-        };
+        self.schedule.run_round(now, |id| {
+            let Some(listed) = self.instances.get_mut(id) else {
+                return false;
+            };
+            let settings = self.settings.get(&listed.key.service);
+            let has_started = listed.on_due(id, settings, policy, &mut self.effects);
+            // An instance that is not probed has its registered health.
+            if !has_started {
+                listed.probes = Some(ProbeHealth::default());
+                let (is_healthy, cause) = (listed.instance().healthy, Cause::Registered);
+                self.changes.push((
+                    listed.key.clone(),
+                    InstanceChange::Health(is_healthy, cause),
+                ));
+                self.home.set_health(id, is_healthy, cause);
+            }
+            has_started
+        });
     }
 
-    /// Applies a change of the keys. It reads stored values only if an instance may have regained its key.
-    pub fn on_keys_changed(&mut self, now: Instant, meta: &MetaState, guard: &Guard) {
-        if self.has_dormant {
-            self.reload_all(now, meta, guard);
+    /// Records the result of a probe.
+    pub(crate) fn on_probed(&mut self, probe: &Probe, result: ProbeResult) {
+        self.schedule.on_finished();
+        if let Some(listed) = self.instances.get_mut(&probe.id)
+            && let Some(is_healthy) = listed.probes.as_mut().and_then(|it| it.record(result))
+        {
+            let cause = if is_healthy {
+                Cause::ProbePassed
+            } else {
+                Cause::ProbeFailed
+            };
+            self.changes.push((
+                listed.key.clone(),
+                InstanceChange::Health(is_healthy, cause),
+            ));
+            self.home.set_health(&probe.id, is_healthy, cause);
         }
+    }
+
+    fn reload_keys(&mut self, meta: &MetaState) {
+        let Some(guard) = self.guard.reloaded(meta) else {
+            return;
+        };
         let revoked = self.instances.iter().filter(|(_, listed)| {
             let author = listed.record.author.as_ref();
-            author.is_some_and(|it| !it.may_publish(guard, listed.grant.service()))
+            author.is_some_and(|it| !it.may_publish(&guard, &listed.key.service))
         });
-        for id in Vec::from_iter(revoked.map(|(id, _)| id.clone())) {
-            self.has_dormant = true;
-            self.remove(&id, Cause::Revoked);
-        }
+        self.outdated.extend(revoked.map(|(id, _)| id.clone()));
+        self.outdated.append(&mut self.dormant);
+        self.guard = guard;
     }
 
-    /// Reloads one stored value, which may have changed.
-    pub fn reload(&mut self, now: Instant, id: &DataInfoId, meta: &MetaState, guard: &Guard) {
+    fn reload(&mut self, id: &DataInfoId, core: &impl ListingCore) {
+        let meta = core.meta();
         if let Some(service) = ServiceSettings::service(id) {
-            if let Some(settings) = SettingsRecord::load(&service, meta) {
-                self.settings.insert(service, settings);
-                self.settings_ids.insert(id.clone());
-            } else {
-                self.settings.remove(&service);
-                self.settings_ids.remove(id);
-            }
+            match SettingsRecord::load(&service, meta).filter(|_| core.has(&service)) {
+                Some(settings) => self.settings.insert(service, settings),
+                None => self.settings.remove(&service),
+            };
             return;
         }
+        self.dormant.remove(id);
         let Some(record) = InstanceRecord::load(id, meta) else {
             let cause = match self.instances.get(id) {
                 // A deregistration would end the override of the address.
@@ -187,121 +273,116 @@ impl StoredListing {
             return self.remove(id, cause);
         };
         let service = record.persistent.service.id();
-        let Some(grant) = Author::grant(record.author.as_ref(), guard, &service) else {
-            self.has_dormant = true;
+        if !core.has(&service) {
+            return self.remove(id, Cause::Replaced);
+        }
+        let Some(grant) = Author::grant(record.author.as_ref(), &self.guard, &service) else {
+            self.dormant.insert(id.clone());
             return self.remove(id, Cause::Revoked);
         };
-        let homes = self.homes.as_ref();
-        let is_here = homes.is_some_and(|homes| homes.is_here(&record.persistent.instance));
-        let is_current = self.instances.get(id).map(|it| it.record == record);
-        if is_here {
-            self.moved.remove(id);
-        } else if is_current.is_some() {
-            // The new home may learn of the change later than this node, or fail first.
-            let until = now + limits::NACOS_PERSISTENT_HANDOVER;
-            self.moved.entry(id.clone()).or_insert(until);
-        }
-        if is_current.map_or(is_here, |it| !it) {
-            self.list(now, id, record, grant);
-        }
+        let key = InstanceKey {
+            register_id: grant.scope(&register_id(&record.persistent.instance)),
+            service,
+        };
+        self.list(id, key, record);
+        self.review(id, core);
     }
 
-    /// Publishes all instances, on a new connection.
-    pub fn republish(&mut self) {
-        self.effects
-            .retain(|effect| !matches!(effect, ListingEffect::Publish(..)));
-        let all = self
-            .instances
-            .values()
-            .map(|it| it.publication(Cause::Registered));
-        self.effects.extend(all);
-    }
-
-    /// Drops the instances that have moved away, and starts the probes that are due. Without a
-    /// policy, probes wait.
-    pub fn run_round(&mut self, now: Instant, policy: Option<&ProbePolicy>) {
-        let moved = self.moved.iter().filter(|&(_, &until)| until <= now);
-        let moved: Vec<_> = moved
-            .map(|(id, _)| id.clone())
-            .take(limits::STORED_SCAN_MAX)
-            .collect();
-        for id in moved {
-            self.remove(&id, Cause::Moved);
-        }
-        // A reload may not have reached the settings that turn a probe off.
-        let Some(policy) = policy.filter(|_| !self.is_reloading()) else {
+    fn list(&mut self, id: &DataInfoId, key: InstanceKey, record: InstanceRecord) {
+        let instance = &record.persistent.instance;
+        let zone = self.options.visibility.zone_of(&key.register_id);
+        let registered = RegisteredInstance {
+            boxes: [instance.to_string().as_str()].into_iter().collect(),
+            zone: zone.map_or_else(|| Name::clone(&self.options.zone), Name::from),
+            is_healthy: instance.healthy,
+            can_be_probed: address_of(instance).is_some(),
+        };
+        self.changes
+            .push((key.clone(), InstanceChange::Registered(registered)));
+        if let Some(listed) = self.instances.get_mut(id).filter(|it| it.key == key) {
+            let mut published_health = self.home.health(id);
+            if listed.instance().healthy != instance.healthy {
+                listed.probes = listed.probes.and(Some(ProbeHealth::default()));
+                published_health = published_health.and(Some(instance.healthy));
+            }
+            (listed.record, listed.skipped) = (record, None);
+            if let Some(is_healthy) = published_health {
+                listed.publish(id, is_healthy, &self.guard, &mut self.home);
+            }
             return;
-        };
-        self.schedule.run_round(now, |id| {
-            self.instances.get_mut(id).is_some_and(|listed| {
-                let settings = self.settings.get(listed.grant.service());
-                listed.on_due(id, settings, policy, &mut self.effects)
-            })
-        });
-    }
-
-    /// Records the result of a probe.
-    pub fn on_probed(&mut self, probe: &Probe, result: ProbeResult) {
-        self.schedule.on_finished();
-        if let Some(listed) = self.instances.get_mut(&probe.id)
-            && listed
-                .health
-                .record(result, listed.record.persistent.instance.healthy)
-        {
-            let is_reachable = listed.is_healthy();
-            let service = listed.grant.service().clone();
-            let changed = ListingEffect::HealthChanged(service, probe.address, is_reachable);
-            let cause = if is_reachable {
-                Cause::ProbePassed
-            } else {
-                Cause::ProbeFailed
-            };
-            self.effects.extend([changed, listed.publication(cause)]);
         }
-    }
-
-    fn list(&mut self, now: Instant, id: &DataInfoId, record: InstanceRecord, grant: Grant) {
-        let previous = self.instances.remove(id);
-        let healthy = record.persistent.instance.healthy;
-        let probed = previous.as_ref();
-        let probed = probed.filter(|it| it.record.persistent.instance.healthy == healthy);
+        self.remove(id, Cause::Replaced);
         let listed = ListedInstance {
-            health: probed.map(|it| it.health).unwrap_or_default(),
-            skipped: None,
             record,
-            grant,
+            key,
+            is_served: false,
+            probes: None,
+            skipped: None,
         };
-        self.effects.push(listed.publication(Cause::Registered));
-        if let Some(address) = listed.address().filter(|_| previous.is_none()) {
-            let host = address.ip().to_canonical();
-            self.schedule.insert(id.clone(), host, now);
-        }
-        let identity = |it: &ListedInstance| (it.grant.service().clone(), it.grant.scope(&it.id()));
-        if let Some(previous) = previous.filter(|it| identity(it) != identity(&listed)) {
-            let register_id = previous.id();
-            self.effects.push(ListingEffect::Remove(
-                previous.grant,
-                register_id,
-                Cause::Replaced,
-            ));
-        }
         self.instances.insert(id.clone(), Box::new(listed));
     }
 
+    /// Starts or ends this node's probes of an instance, and its work as the home.
+    fn review(&mut self, id: &DataInfoId, core: &impl ListingCore) {
+        let Some(listed) = self.instances.get_mut(id) else {
+            return;
+        };
+        self.served_count -= usize::from(listed.is_served);
+        listed.is_served = core.serves(&listed.key.service);
+        self.served_count += usize::from(listed.is_served);
+        let address = address_of(listed.instance());
+        let is_home = self.home.review(core.now(), id, listed.instance());
+        if is_home && self.home.health(id).is_none() {
+            let inherited = address.and_then(|_| core.listed_health(&listed.key));
+            let is_healthy = inherited.unwrap_or(listed.instance().healthy);
+            listed.publish(id, is_healthy, &self.guard, &mut self.home);
+        }
+        match (
+            address.filter(|_| listed.is_served || is_home),
+            listed.probes,
+        ) {
+            (Some(address), None) => {
+                listed.probes = Some(ProbeHealth::default());
+                self.schedule
+                    .insert(id.clone(), address.ip().to_canonical(), core.now());
+            }
+            (None, Some(_)) => {
+                (listed.probes, listed.skipped) = (None, None);
+                self.schedule.remove(id);
+                self.changes
+                    .push((listed.key.clone(), InstanceChange::ProbesEnded));
+            }
+            _ => {}
+        }
+    }
+
     fn remove(&mut self, id: &DataInfoId, cause: Cause) {
-        if let Some(listed) = self.instances.remove(id) {
-            self.schedule.remove(id);
-            self.moved.remove(id);
-            let register_id = listed.id();
-            self.effects
-                .push(ListingEffect::Remove(listed.grant, register_id, cause));
+        let Some(listed) = self.instances.remove(id) else {
+            return;
+        };
+        self.served_count -= usize::from(listed.is_served);
+        self.schedule.remove(id);
+        self.home.remove(id, cause);
+        // A replaced state may have the same instance under another id, which was read first.
+        let successor = (0..limits::NACOS_PERSISTENT_KEYS_PER_ADDRESS_MAX)
+            .map(|number| listed.record.persistent.id(number))
+            .find(|other| {
+                self.instances
+                    .get(other)
+                    .is_some_and(|it| it.key == listed.key)
+            });
+        if let Some(successor) = successor {
+            self.outdated.insert(successor);
+        } else {
+            self.changes
+                .push((listed.key, InstanceChange::Removed(cause)));
         }
     }
 }
 
 impl ListedInstance {
-    fn id(&self) -> RegisterId {
-        register_id(&self.record.persistent.instance)
+    fn instance(&self) -> &Instance {
+        &self.record.persistent.instance
     }
 
     fn has_changed_cluster(&self, meta: &MetaState) -> bool {
@@ -310,24 +391,17 @@ impl ListedInstance {
         others.iter().any(|(_, it)| it.key_name() == key_name)
     }
 
-    /// Host names are not resolved, so an instance that has one is not probed.
-    fn address(&self) -> Option<SocketAddr> {
-        let Instance { ip, port, .. } = &self.record.persistent.instance;
-        Some(SocketAddr::new(ip.parse().ok()?, *port))
+    fn publish(&self, id: &DataInfoId, healthy: bool, guard: &Guard, home: &mut HomePublisher) {
+        if let Some(grant) = Author::grant(self.record.author.as_ref(), guard, &self.key.service) {
+            let instance = Instance {
+                healthy,
+                ..self.instance().clone()
+            };
+            home.publish(id, grant, instance);
+        }
     }
 
-    fn is_healthy(&self) -> bool {
-        let registered = self.record.persistent.instance.healthy;
-        self.health.is_healthy(registered)
-    }
-
-    fn publication(&self, cause: Cause) -> ListingEffect {
-        let mut instance = self.record.persistent.instance.clone();
-        instance.healthy = self.is_healthy();
-        ListingEffect::Publish(self.grant.clone(), self.id(), instance.to_string(), cause)
-    }
-
-    /// Returns whether a probe starts. An instance that is not probed has its registered health.
+    /// Returns whether a probe starts.
     fn on_due(
         &mut self,
         id: &DataInfoId,
@@ -335,7 +409,7 @@ impl ListedInstance {
         policy: &ProbePolicy,
         effects: &mut Vec<ListingEffect>,
     ) -> bool {
-        let Some(address) = self.address() else {
+        let Some(address) = address_of(self.instance()) else {
             return false;
         };
         let authored = settings.and_then(|settings| settings.check_of(&self.record));
@@ -343,16 +417,11 @@ impl ListedInstance {
         let local_to = self.record.author.as_ref().and_then(|it| it.local_to);
         let skipped = policy.check(address, local_to).err().filter(|_| is_wanted);
         if let Some(reason) = skipped.filter(|_| skipped != self.skipped) {
-            let service = self.grant.service().clone();
+            let service = self.key.service.clone();
             effects.push(ListingEffect::Skipped(service, address, reason));
         }
         self.skipped = skipped;
         if !is_wanted || skipped.is_some() {
-            let was_healthy = self.is_healthy();
-            self.health = ProbeHealth::default();
-            if self.is_healthy() != was_healthy {
-                effects.push(self.publication(Cause::Registered));
-            }
             return false;
         }
         // The author of a check chooses the request, and so needs the right to the address too.
@@ -365,4 +434,9 @@ impl ListedInstance {
         effects.push(ListingEffect::Probe(Probe { id, address, path }));
         true
     }
+}
+
+/// Host names are not resolved, so an instance that has one is not probed.
+fn address_of(instance: &Instance) -> Option<SocketAddr> {
+    Some(SocketAddr::new(instance.ip.parse().ok()?, instance.port))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::*;
 use crate::auth::{ANONYMOUS, AccessKey, AdminRole, Pattern};
 use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy, ProbeResult};
-use crate::gateway::{Grant, Guard, Principal, RefusalKind};
+use crate::gateway::{Guard, Principal, RefusalKind};
 use crate::history::Cause;
 use crate::limits;
 use crate::machine::Instant;
@@ -23,23 +23,49 @@ const AT: &str = "10.0.0.7:80";
 /// A standalone node.
 #[derive(Default)]
 struct Node {
-    now: Instant,
-    meta: MetaState,
-    guard: Guard,
+    core: Core,
     writer: StoredWriter,
     listing: StoredListing,
+}
+
+#[derive(Default)]
+struct Core {
+    now: Instant,
+    meta: MetaState,
+}
+
+impl ListingCore for Core {
+    fn now(&self) -> Instant {
+        self.now
+    }
+
+    fn meta(&self) -> &MetaState {
+        &self.meta
+    }
+
+    fn has(&self, _: &DataInfoId) -> bool {
+        true
+    }
+
+    fn serves(&self, _: &DataInfoId) -> bool {
+        true
+    }
+
+    fn listed_health(&self, _: &InstanceKey) -> Option<bool> {
+        Some(false)
+    }
 }
 
 impl Node {
     fn with_keys(names: &[&str]) -> Self {
         let mut node = Self::default();
-        node.listing.set_homes(StoredHomes::default());
         names.iter().for_each(|name| node.set_key(name, "shop", 1));
         node
     }
 
     fn put(&mut self, data_info_id: DataInfoId, value: &str) {
         let version = self
+            .core
             .meta
             .provided(&data_info_id)
             .map_or(1, |it| it.version + 1);
@@ -54,16 +80,14 @@ impl Node {
         let publish = vec![Pattern::from(publishes)];
         let key = AccessKey::new(publish, Vec::new(), AdminRole::Nothing, born_ms);
         self.put(AccessKey::id(name), &key.value());
-        self.guard = self.guard.reloaded(&self.meta).expect("a changed key");
-        self.writer.reload_keys(&self.meta);
-        self.listing
-            .on_keys_changed(self.now, &self.meta, &self.guard);
+        self.writer.reload_keys(&self.core.meta);
+        self.listing.advance(&self.core);
     }
 
     fn apply(&mut self, command: MetaCommand) {
-        let applied = self.meta.apply(command).expect("a current version");
-        if let Some(id) = applied.provided.filter(StoredListing::is_relevant) {
-            self.listing.reload(self.now, &id, &self.meta, &self.guard);
+        let applied = self.core.meta.apply(command).expect("a current version");
+        if let Some(id) = applied.provided {
+            self.listing.on_changed(&id, &self.core);
         }
     }
 
@@ -73,7 +97,7 @@ impl Node {
             address: CLIENT,
             change: change.clone(),
         };
-        let step = self.writer.step(&write, &self.meta);
+        let step = self.writer.step(&write, &self.core.meta);
         step.map_err(|refusal| refusal.kind)
     }
 
@@ -94,25 +118,19 @@ impl Node {
 
     /// Describes the effects so far. Every probe fails.
     fn effects(&mut self) -> Vec<String> {
-        let name = |grant: &Grant| {
-            let principal = grant.caller().principal.as_ref();
-            principal.map_or("-", |it| &*it.name).to_owned()
-        };
-        let effects = self.listing.take_effects().into_iter();
-        let described = effects.map(|effect| match effect {
-            ListingEffect::Publish(grant, _, text, _) => format!("publish {} {text}", name(&grant)),
-            ListingEffect::Remove(grant, _, Cause::Deregistered) => {
-                format!("unpublish {}", name(&grant))
-            }
-            ListingEffect::Remove(grant, ..) => format!("expire {}", name(&grant)),
-            ListingEffect::Skipped(_, address, _) => format!("skip {address}"),
-            ListingEffect::HealthChanged(_, _, is_up) => format!("reachable {is_up}"),
-            ListingEffect::Probe(probe) => {
-                self.listing.on_probed(&probe, ProbeResult::Failed);
-                format!("probe {}{}", probe.address, probe.path.unwrap_or_default())
-            }
-        });
-        described.collect()
+        let changes = self.listing.changes.drain(..);
+        let mut described = Vec::from_iter(changes.map(|(key, change)| describe(&key, &change)));
+        for effect in std::mem::take(&mut self.listing.effects) {
+            described.push(match effect {
+                ListingEffect::Skipped(_, address, _) => format!("skip {address}"),
+                ListingEffect::Probe(probe) => {
+                    self.listing.on_probed(&probe, ProbeResult::Failed);
+                    format!("probe {}{}", probe.address, probe.path.unwrap_or_default())
+                }
+                other => format!("{other:?}"),
+            });
+        }
+        described
     }
 
     /// The sorted effects of the next round of probes.
@@ -125,11 +143,29 @@ impl Node {
             },
         };
         self.effects();
-        self.now = self.now + Duration::from_secs(5);
-        self.listing.run_round(self.now, Some(&policy));
+        self.core.now = self.core.now + Duration::from_secs(5);
+        self.listing.run_round(self.core.now, Some(&policy));
         let mut effects = self.effects();
         effects.sort();
         effects
+    }
+}
+
+fn describe(instance: &InstanceKey, change: &InstanceChange) -> String {
+    let is_owner = |name: &&str| {
+        let grant = Author::grant(Some(&key(name)), &Guard::default(), &instance.service);
+        grant.expect("there are no keys").owner_tag() == instance.register_id.owner_tag()
+    };
+    let name = ["a", "b"].into_iter().find(is_owner).unwrap_or("-");
+    match change {
+        InstanceChange::Registered(it) => {
+            let text = it.boxes.texts().flatten().next().expect("a text");
+            format!("publish {name} {}", text.to_string_lossy())
+        }
+        InstanceChange::Health(is_healthy, _) => format!("healthy {is_healthy}"),
+        InstanceChange::ProbesEnded => "probes end".to_owned(),
+        InstanceChange::Removed(Cause::Deregistered) => format!("unpublish {name}"),
+        InstanceChange::Removed(_) => format!("expire {name}"),
     }
 }
 
@@ -241,7 +277,7 @@ fn of_two_concurrent_first_registrations_only_one_takes_the_id() {
     let steps = ["a", "b"].map(|name| node.step(&key(name), &register(AT)));
 
     let results = steps.map(|step| match step {
-        Ok(WriteStep::Prepare(command)) => node.meta.apply(command).is_ok(),
+        Ok(WriteStep::Prepare(command)) => node.core.meta.apply(command).is_ok(),
         other => panic!("{other:?}"),
     });
 
@@ -263,7 +299,7 @@ fn an_instance_is_listed_only_while_the_same_key_allows_it() {
     assert_eq!(node.effects(), ["expire a"]);
 
     node.store(&key("b"), &deregister(AT));
-    assert_eq!(node.meta.value(&instance(AT).id(0)), None);
+    assert_eq!(node.core.meta.value(&instance(AT).id(0)), None);
 }
 
 #[test]
@@ -280,7 +316,7 @@ fn an_instance_of_an_older_release_stays_listed_until_a_key_takes_it_over() {
 
     node.store(&key("a"), &register(AT));
     assert_eq!(node.effects(), ["publish a 10.0.0.7:80", "expire -"]);
-    assert_eq!(node.meta.value(&instance(AT).id(1)), None);
+    assert_eq!(node.core.meta.value(&instance(AT).id(1)), None);
 }
 
 #[test]
@@ -331,7 +367,7 @@ fn a_check_applies_to_the_instances_of_its_key_unless_an_operator_set_it() {
     let removal = StoredChange::RemoveSettings(shop());
     assert_eq!(node.write(&key("a"), &removal), Err(RefusalKind::Denied));
     let path = "/o".to_owned();
-    let for_older_releases = ServiceSettings::load(&shop(), &node.meta).checks;
+    let for_older_releases = ServiceSettings::load(&shop(), &node.core.meta).checks;
     assert_eq!(for_older_releases["DEFAULT"], InstanceCheck::Http { path });
 }
 
@@ -352,7 +388,7 @@ fn a_threshold_belongs_to_the_key_that_set_it_while_that_may_publish() {
     node.store(&key("b"), &threshold(0.5));
     node.set_key("a", "orders", 1);
     node.store(&key("b"), &threshold(0.25));
-    let settings = ServiceSettings::load(&shop(), &node.meta);
+    let settings = ServiceSettings::load(&shop(), &node.core.meta);
     assert_eq!(settings.protect_threshold, 0.25);
 }
 
@@ -365,13 +401,18 @@ fn loopback_gets_a_request_only_if_registrant_and_author_are_on_this_host() {
 
     node.store(&local_to(1), &http_check("/a"));
     let expected = [
+        "healthy true",
+        "healthy true",
         "probe 127.0.0.1:1/a",
         "skip 127.0.0.1:2",
         "skip 127.0.0.1:3",
     ];
     assert_eq!(node.round(), expected);
     node.store(&Author::default(), &http_check("/a"));
-    assert_eq!(node.round(), ["probe 127.0.0.1:1"]);
+    assert_eq!(
+        node.round(),
+        ["healthy true", "healthy true", "probe 127.0.0.1:1"]
+    );
 }
 
 #[test]
@@ -383,32 +424,62 @@ fn failed_probes_make_an_instance_unhealthy_until_they_are_turned_off() {
         assert_eq!(node.round(), ["probe 10.0.0.7:80"]);
     }
 
-    let unhealthy = "publish - 10.0.0.7:80?nacos.healthy=false";
-    assert_eq!(node.effects(), ["reachable false", unhealthy]);
+    assert_eq!(node.effects(), ["healthy false"]);
     node.store(&Author::default(), &check(InstanceCheck::None));
-    assert_eq!(node.round(), ["publish - 10.0.0.7:80"]);
+    assert_eq!(node.round(), ["healthy true"]);
 }
 
 #[test]
-fn an_instance_whose_home_has_changed_is_dropped_after_a_delay() {
+fn a_home_publishes_the_listed_health_and_stops_some_time_after_the_last_older_node() {
     let mut node = Node::with_keys(&[]);
     node.store(&Author::default(), &register(AT));
-    node.effects();
+    assert!(node.listing.home.is_empty());
+    let me = StoredHomeCandidate {
+        node: NodeId(1),
+        is_peer: false,
+        is_stopping: false,
+    };
 
-    node.listing
-        .set_homes(StoredHomes(vec![StoredHomeCandidate {
-            node: NodeId(2),
-            is_peer: true,
-            is_stopping: false,
-        }]));
-    node.listing.reload_all(node.now, &node.meta, &node.guard);
-
-    assert_eq!(node.effects(), [""; 0]);
-    for _ in 0..3 {
-        assert!(!node.round().contains(&"expire -".to_owned()));
+    for homes in [vec![me], Vec::new()] {
+        node.listing.set_homes(StoredHomes(homes));
+        node.listing.advance(&node.core);
     }
-    assert_eq!(node.round(), ["expire -"]);
-    assert!(node.listing.is_empty());
+
+    for _ in 0..4 {
+        assert!(!node.listing.home.is_empty());
+        node.round();
+    }
+    let [
+        HomeRequest::Publish(_, _, text, _),
+        HomeRequest::Remove(_, _, Cause::Moved),
+    ] = &node.listing.home.requests[..]
+    else {
+        panic!("{:?}", node.listing.home);
+    };
+    assert_eq!(text, "10.0.0.7:80?nacos.healthy=false");
+}
+
+#[test]
+fn a_replaced_state_keeps_an_instance_that_has_another_id_there() {
+    for numbers in [[0, 1], [1, 0]] {
+        let [mut node, other] = numbers.map(|number| {
+            let mut node = Node::with_keys(&[]);
+            node.store(&Author::default(), &register("unchanged:80"));
+            node.put(
+                instance(AT).id(number),
+                &instance(AT).value(None::<&Author>),
+            );
+            node
+        });
+        node.effects();
+
+        node.listing.on_replaced(&node.core.meta, &other.core.meta);
+        node.listing.advance(&other.core);
+
+        let effects = node.effects();
+        assert_eq!(effects.last().expect("a change"), "publish - 10.0.0.7:80");
+        assert!(!effects.concat().contains("unchanged"));
+    }
 }
 
 #[test]
@@ -441,7 +512,7 @@ fn in_cluster(cluster: &str) -> PersistentInstance {
 }
 
 fn stored_clusters(node: &Node) -> Vec<String> {
-    let ids = node.meta.values_in(PersistentInstance::STORAGE_GROUP);
+    let ids = node.core.meta.values_in(PersistentInstance::STORAGE_GROUP);
     let clusters = ids.filter_map(|(id, _)| id.data_id().split('#').nth(2));
     let mut clusters: Vec<_> = clusters.map(str::to_owned).collect();
     clusters.sort();
@@ -492,10 +563,10 @@ fn concurrent_registrations_in_two_clusters_leave_one_instance() {
             let mut steps = steps.into_iter();
             open.retain(|_| match steps.next().unwrap().unwrap() {
                 WriteStep::Prepare(command) => {
-                    drop(node.meta.apply(command));
+                    drop(node.core.meta.apply(command));
                     true
                 }
-                WriteStep::Finish(command) => node.meta.apply(command).is_err(),
+                WriteStep::Finish(command) => node.core.meta.apply(command).is_err(),
                 WriteStep::Done => false,
             });
             assert!(!stored_clusters(&node).is_empty());
@@ -509,18 +580,20 @@ fn concurrent_registrations_in_two_clusters_leave_one_instance() {
 fn many_instances_are_reloaded_in_slices_and_none_is_missed() {
     let (mut node, count) = (Node::with_keys(&["a"]), 3 * limits::STORED_RELOAD_SLICE_MAX);
     let finish = |node: &mut Node| {
-        while node.listing.is_reloading() {
-            node.listing
-                .continue_reload(node.now, &node.meta, &node.guard);
+        while node.listing.is_busy() {
+            node.listing.advance(&node.core);
         }
         node.effects().len()
     };
     (1..=count).for_each(|port| node.store(&key("a"), &register(&format!("host:{port}"))));
-    assert_eq!(node.meta.ids_at_address(&instance("host:1")).count(), 1);
+    assert_eq!(
+        node.core.meta.ids_at_address(&instance("host:1")).count(),
+        1
+    );
     node.set_key("b", "shop", 1);
-    assert!(!node.listing.is_reloading());
+    assert!(!node.listing.is_busy());
     node.set_key("a", "orders", 1);
-    assert_eq!(node.effects().len(), 2 * count);
+    assert_eq!(finish(&mut node), 2 * count);
 
     // The key returns when a reload has passed some of its instances.
     node.set_key("c", "shop", 1);
@@ -528,8 +601,8 @@ fn many_instances_are_reloaded_in_slices_and_none_is_missed() {
 
     assert_eq!(node.effects().len(), count / 3);
     assert_eq!(finish(&mut node), count / 3 * 2);
-    node.meta = MetaState::default();
-    node.listing.reload_all(node.now, &node.meta, &node.guard);
+    let before = std::mem::take(&mut node.core.meta);
+    node.listing.on_replaced(&before, &node.core.meta);
     assert_eq!(finish(&mut node), count);
     assert!(node.listing.is_empty());
 }

@@ -15,10 +15,11 @@ use super::steady_clock::SteadyTime;
 use crate::cluster::slots::{NodeState, OwnerReport, TableChange, TableVersion};
 use crate::limits;
 use crate::meta::cluster::{ClusterCommand, ClusterState};
-use crate::meta::drained;
 use crate::meta::planner::Planner;
 use crate::meta::reports::PendingReports;
+use crate::meta::{MetaCommand, drained};
 use crate::model::names::NodeId;
+use crate::protocol::nacos::PersistentInstance;
 
 #[derive(Debug)]
 pub(super) struct SlotDriver {
@@ -58,6 +59,25 @@ impl SlotDriver {
 
     pub(super) fn is_installed(&self) -> bool {
         self.installed.is_some()
+    }
+
+    /// Installs a pending table before a change of a persistent instance. Otherwise the previous owner
+    /// of a slot could apply that change, and a successor that has only the table would undo it.
+    pub(super) fn install_before(
+        &mut self,
+        command: &MetaCommand,
+        state: &ClusterState,
+        out: &mut Vec<Action>,
+    ) {
+        if command
+            .value_id()
+            .is_some_and(|id| id.group() == PersistentInstance::STORAGE_GROUP)
+            && let Some(table) = state.slots()
+            && self.installed.is_some_and(|it| it < table.version())
+        {
+            self.installed = Some(table.version());
+            out.push(Action::InstallTable(Arc::new(table.clone())));
+        }
     }
 
     pub(super) fn is_table_old(&self) -> bool {

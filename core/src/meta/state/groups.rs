@@ -154,6 +154,25 @@ impl MetaState {
             .unwrap_or_default()
     }
 
+    /// The ids whose values are not the same in another state. It takes one pass over both.
+    pub(crate) fn ids_differing_from<'a>(
+        &'a self,
+        other: &'a Self,
+    ) -> impl Iterator<Item = &'a DataInfoId> {
+        let mut theirs = other.provided.iter().peekable();
+        let mut differing = Vec::new();
+        for (id, own) in &self.provided {
+            while let Some((added, _)) = theirs.next_if(|(it, _)| *it < id) {
+                differing.push(added);
+            }
+            let same_id = theirs.next_if(|(it, _)| *it == id);
+            if same_id.is_none_or(|(_, it)| it.value != own.value) {
+                differing.push(id);
+            }
+        }
+        differing.into_iter().chain(theirs.map(|(id, _)| id))
+    }
+
     /// The ids of the persistent instances that may have the service, host and port of this one.
     pub(crate) fn ids_at_address(
         &self,

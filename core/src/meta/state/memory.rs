@@ -14,7 +14,7 @@ const REPLICA_ENTRY_BYTES: usize = 90;
 const OTHER_REPLICAS: usize = 4;
 /// The headers of an id and a value.
 const HEADER_BYTES: usize = 100;
-/// An instance's record, grant and probe schedule on its home node, which may be the home of all.
+/// An instance's decoded record, which every node has, and its place in the probe schedule.
 const LISTING_BYTES: usize = 600;
 /// The text of an instance is stored, listed, and encoded for the settings file and for a snapshot.
 /// A restart also reads it from both.

@@ -265,7 +265,8 @@ impl DegradedHandler<'_> {
     /// Applies the local changes to the last known list, shows it, and answers the clients.
     fn rebuild(&mut self, id: &DataInfoId, service: &mut DegradedService, issuer: DegradedIssuer) {
         self.update_base(id, &mut service.list);
-        let claims: Vec<_> = self.registrations.listable(id).cloned().collect();
+        let mut claims = self.shard.persistent_updates(id, service.list.base());
+        claims.extend(self.registrations.listable(id).cloned());
         let merged = service
             .list
             .merge(claims, self.identity, id, self.shard.list_bytes_max());

@@ -6,6 +6,7 @@ use crate::machine::{Instant, Now};
 use crate::meta::{overrides, time_scale};
 use crate::model::memory::{self, SessionMemory};
 use crate::model::names::{CoreId, DataInfoId, NodeId};
+use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 use crate::protocol::nacos::ServiceSettings;
 use crate::session::connection_side::ConnectionSide;
@@ -166,6 +167,23 @@ impl ServiceSide {
     #[inline]
     pub(in crate::session) fn has_override_timers(&self) -> bool {
         self.overrides.next_timeout().is_some() || !self.refreshes.is_empty()
+    }
+
+    pub(in crate::session) fn is_degraded(&self, service: &DataInfoId) -> bool {
+        self.degraded.slots.contains(service)
+    }
+
+    /// Rebuilds a degraded list, and ends the overrides of a deregistered instance.
+    pub(in crate::session) fn on_persistent_changed(
+        &mut self,
+        service: &DataInfoId,
+        deregistered: Option<&Publisher>,
+    ) {
+        self.degraded.on_owner_message(service);
+        if let Some(publisher) = deregistered {
+            self.overrides
+                .on_deregistered(service, &publisher.register_id, deregistered);
+        }
     }
 
     /// Reads all overrides, and refreshes the lists that may have missed a change before a restart.

@@ -5,6 +5,7 @@ mod copies;
 mod failovers;
 mod memory;
 mod overrides;
+mod persistent;
 
 use std::time::Duration;
 

@@ -2,18 +2,13 @@
 //! executor carries them out.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use hyper::HeaderMap;
 use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, StoreRequest};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::stored::StoredChange;
-use rollcall_core::gateway::{Caller, Grant, Refusal, RefusalKind};
+use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
 use rollcall_core::gateway_table::Reply;
-use rollcall_core::limits;
-use rollcall_core::protocol::instance_text::InstanceAddress;
-use rollcall_core::protocol::nacos::Instance;
-use rollcall_io::executor::rt;
 
 use super::Gateway;
 use super::control::no_response;
@@ -45,8 +40,7 @@ impl Gateway {
             caller.principal = None;
         }
         let client = caller.peer.ip();
-        let awaited = change.clone();
-        let grant = self.authorize(&caller, Permission::Publish, &change.service());
+        let service = change.service();
         let request = ControlRequest::Store(Box::new(StoreRequest {
             caller,
             is_local,
@@ -56,61 +50,8 @@ impl Gateway {
             ControlResponse::Store(stored) => stored?,
             _ => return Err(no_response()),
         }
-        if let Ok(grant) = grant {
-            let listed = self.await_listing(&grant, &awaited);
-            // The change is stored, so it takes effect even if this takes too long.
-            rt::timeout(limits::READ_BARRIER_TIMEOUT, listed).await;
-            let service = grant.service().clone();
-            self.call(|table, call| table.note_write(service, call, Reply::Done))
-                .await?;
-        }
+        self.call(|table, call| table.note_write(service, call, Reply::Done))
+            .await?;
         Ok(())
-    }
-
-    /// Waits until the owner has a stored change. The instance's home, which may be any node, sends it.
-    async fn await_listing(&self, grant: &Grant, change: &StoredChange) -> Option<()> {
-        let (StoredChange::Register(named)
-        | StoredChange::Deregister(named)
-        | StoredChange::Edit(named, _)) = change
-        else {
-            return None;
-        };
-        let address = InstanceAddress::new(&named.instance.ip, named.instance.port)?;
-        let acts_on_all =
-            grant.caller().is_operator && !matches!(change, StoredChange::Register(_));
-        let mut pause = Duration::from_millis(2);
-        loop {
-            let listed = self.instances_of(grant, Some(address.clone())).await.ok()?;
-            let own = listed
-                .iter()
-                .filter(|it| acts_on_all || it.register_id.owner_tag() == grant.owner_tag());
-            let own = own.filter_map(|it| Instance::parse(&it.published));
-            if is_applied(change, own.filter(|it| !it.ephemeral)) {
-                return Some(());
-            }
-            rt::sleep(pause).await;
-            pause *= 2;
-        }
-    }
-}
-
-/// Whether the persistent instances that are listed at the address of a change show it.
-fn is_applied(change: &StoredChange, mut listed: impl Iterator<Item = Instance>) -> bool {
-    // Probes decide the health of a registration.
-    let text_of = |it: Instance| {
-        Instance {
-            healthy: true,
-            ..it
-        }
-        .to_string()
-    };
-    match change {
-        StoredChange::Register(it) => listed
-            .map(text_of)
-            .eq(Instance::parse(&it.instance.to_string()).map(text_of)),
-        StoredChange::Edit(_, edit) => {
-            listed.all(|it| edit.healthy.is_none_or(|healthy| it.healthy == healthy))
-        }
-        _ => listed.next().is_none(),
     }
 }

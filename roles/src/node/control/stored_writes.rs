@@ -39,6 +39,10 @@ impl Control {
             let who = audited_name(&request.caller);
             audit_change(action, &params, &who, Some(request.caller.peer), None);
         }
+        if let Some(member) = self.member.get() {
+            // The client's next read then includes the change.
+            member.await_owner(&write.change.service()).await;
+        }
         Ok(())
     }
 

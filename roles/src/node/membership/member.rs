@@ -257,7 +257,7 @@ impl ClusterMember {
             if condition() {
                 return Poll::Ready(());
             }
-            // Bounded by the waiting tasks: startup and a few admin requests.
+            // Bounded by the waiting tasks: startup, admin requests and the writes in progress.
             self.waiters.borrow_mut().push(context.waker().clone());
             Poll::Pending
         })

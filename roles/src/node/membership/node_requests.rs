@@ -13,10 +13,11 @@ use rollcall_admin::api::peer_queries;
 use rollcall_admin::{AdminPeerQuery, PeerError, Pending};
 use rollcall_base::runtime::messages::ForwardedRequest;
 use rollcall_core::gateway::probes::NodePorts;
+use rollcall_core::gateway::stored::OWNER_LISTING_PROTOCOL;
 use rollcall_core::limits;
 use rollcall_core::meta::UPGRADE_PROTOCOL;
-use rollcall_core::meta::consensus::NotCommitted;
-use rollcall_core::model::names::NodeId;
+use rollcall_core::meta::consensus::{LogIndex, NotCommitted};
+use rollcall_core::model::names::{DataInfoId, NodeId};
 use rollcall_core::query::CoreCounts;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
@@ -28,6 +29,7 @@ use serde::{Deserialize, Serialize};
 use super::config_sync::VersionsRequest;
 use super::member::ClusterMember;
 use super::messages::NODE_REQUEST;
+use crate::node::core_client::total_affected;
 
 /// How long a node may take to count. It may be busy taking over slots, and `rollcall status` waits
 /// slightly longer.
@@ -68,6 +70,8 @@ enum NodeRequestKind {
     ConfigShare,
     /// The response is a list of [`VersionBytes`].
     ConfigVersions(VersionsRequest),
+    /// The response is empty, and is sent when the node's cores have applied the log up to this index.
+    Applied(LogIndex),
 }
 
 impl NodeRequestKind {
@@ -77,6 +81,7 @@ impl NodeRequestKind {
             Self::AdminQuery(query) => query.protocol(),
             Self::Ports => 3,
             Self::ConfigShare | Self::ConfigVersions(_) => UPGRADE_PROTOCOL,
+            Self::Applied(_) => OWNER_LISTING_PROTOCOL,
             _ => 1,
         }
     }
@@ -89,6 +94,7 @@ impl NodeRequestKind {
             Self::RunMeta(_) | Self::RemoveVoter(_) => META_CHANGE_TIMEOUT,
             Self::Forwarded(_) => limits::NACOS_FORWARD_TIMEOUT,
             Self::Ports => limits::NODE_PORTS_TIMEOUT,
+            Self::Applied(_) => limits::READ_BARRIER_TIMEOUT,
         }
     }
 }
@@ -106,6 +112,26 @@ impl ClusterMember {
     pub(crate) fn ports_of(self: &Rc<Self>, node: NodeId) -> Pending<Option<NodePorts>> {
         let response = self.request(node, NodeRequestKind::Ports);
         Box::pin(async move { decode(&response.await.ok()?) })
+    }
+
+    /// Waits for a limited time until the owner of a service has applied all that this node has.
+    pub(crate) async fn await_owner(self: &Rc<Self>, service: &DataInfoId) {
+        let owner = self
+            .state()
+            .slots()
+            .map(|table| table.row(table.slot_of(service)).owner);
+        if let Some(owner) = owner {
+            // An owner that does not respond applies it later, or its successor does.
+            let _ = self
+                .request(owner, NodeRequestKind::Applied(self.last_index()))
+                .await;
+        }
+    }
+
+    async fn await_applied(&self, index: LogIndex) -> Option<Vec<u8>> {
+        self.wait_until(|| self.last_index() >= index).await;
+        let replies = self.node.settings.upgrade()?.sync_values();
+        total_affected(replies).await.ok().map(|_| Vec::new())
     }
 
     pub(super) async fn config_share_of(self: &Rc<Self>, node: NodeId) -> Option<usize> {
@@ -197,6 +223,9 @@ impl ClusterMember {
             )),
             NodeRequestKind::ConfigVersions(request) => {
                 Some(encode(&self.on_versions_request(request).await?))
+            }
+            NodeRequestKind::Applied(index) => {
+                rt::timeout(limits::READ_BARRIER_TIMEOUT, self.await_applied(index)).await?
             }
             NodeRequestKind::Ports => {
                 let interfaces = interfaces::all_addresses();

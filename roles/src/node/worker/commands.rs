@@ -23,9 +23,7 @@ impl Worker {
             ToCore::Query(ticket, query) => self.queries.push(ticket, query),
             ToCore::Apply(ticket, command) => self.apply_setting(ticket, command),
             ToCore::Replace(state) => {
-                self.handler
-                    .engine
-                    .enqueue(session::Event::MetaState(state));
+                self.handler.engine.replace_settings(state);
                 self.on_stored_change(None);
             }
             ToCore::Configs(ticket, store, written) => {
@@ -38,7 +36,7 @@ impl Worker {
             ToCore::Topology(topology) => {
                 self.on_topology(&topology);
                 self.set_lease_nodes(&topology);
-                self.update_stored(|instances, meta| instances.set_topology(&topology, meta));
+                self.frontends.apis.stored.set_topology(&topology);
                 self.frontends.apis.nacos.set_peers(topology);
             }
             ToCore::Command(ticket, admin_command) => {
@@ -62,7 +60,6 @@ impl Worker {
             ToCore::Unreachable(nodes) => {
                 self.handler.engine.set_unreachable(&nodes);
                 self.set_unreachable_for_leases(&nodes);
-                self.update_stored(|instances, meta| instances.set_unreachable(&nodes, meta));
             }
             ToCore::CutOff(is_cut_off) => self.frontends.apis.gateway.set_cut_off(is_cut_off),
             ToCore::Behind(is_behind) => self.frontends.apis.gateway.set_behind(is_behind),
@@ -92,7 +89,7 @@ impl Worker {
         };
         let affected = self.handler.engine.session().count_affected_by(&command) + awaited;
         let stored = command.value_id().cloned();
-        self.handler.engine.enqueue(session::Event::Meta(command));
+        self.handler.engine.apply_setting(command);
         if stored.is_some() {
             self.on_stored_change(stored.as_ref());
         }

@@ -7,14 +7,12 @@ use std::sync::Arc;
 use rollcall_base::runtime::messages::MeshMessage;
 use rollcall_core::auth::AccessKey;
 use rollcall_core::gateway::Revocation;
-use rollcall_core::meta::MetaState;
 use rollcall_core::meta::centers::Center;
 use rollcall_core::meta::cluster_settings::nacos_tokens_id;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::session::Event;
 use rollcall_io::mesh::MeshAddress;
 use rollcall_io::net::SocketEndedBy;
-use rollcall_session::gateway::StoredInstances;
 
 use super::Worker;
 
@@ -41,18 +39,14 @@ impl Worker {
         true
     }
 
-    /// Reloads a slice of the persistent instances. Returns false if no reload is running.
+    /// Does a slice of the work for persistent instances. Returns false if there was none.
     pub(super) fn poll_stored(&mut self) -> bool {
-        let is_reloading = self
-            .frontends
-            .apis
-            .stored
-            .as_ref()
-            .is_some_and(|it| it.is_reloading());
-        if is_reloading {
-            self.update_stored(StoredInstances::continue_reload);
+        let (stored, engine) = (&self.frontends.apis.stored, &mut self.handler.engine);
+        let has_work = stored.has_input() || engine.has_stored_work();
+        if has_work {
+            stored.poll(engine.stored());
         }
-        is_reloading
+        has_work
     }
 
     /// Answers DNS questions. Returns false if there were none.
@@ -84,7 +78,6 @@ impl Worker {
         if stored.is_none_or(|id| AccessKey::is_key_id(id) || *id == nacos_tokens_id()) {
             self.reload_keys();
         }
-        self.update_stored(|instances, meta| instances.on_stored_change(stored, meta));
         self.load_nacos_settings();
     }
 
@@ -120,13 +113,6 @@ impl Worker {
         self.frontends
             .federation
             .set_centers(Center::all(operators));
-    }
-
-    /// Passes a change to the persistent instances, if this core lists them.
-    pub(super) fn update_stored(&mut self, update: impl FnOnce(&Rc<StoredInstances>, &MetaState)) {
-        if let Some(instances) = &self.frontends.apis.stored {
-            update(instances, self.handler.engine.session().settings());
-        }
     }
 
     pub(super) fn close(&mut self, id: ConnectId, ended_by: SocketEndedBy) {

@@ -61,6 +61,7 @@ impl Worker {
         match answer.expect("either the data role or the session role answers every query") {
             QueryResult::Counts(mut counts) => {
                 handler.engine.data().count(&mut counts);
+                counts.publishers += handler.engine.stored().served_count();
                 QueryResult::Counts(counts)
             }
             answer => answer,
@@ -71,6 +72,7 @@ impl Worker {
         let mut stats = self.handler.stats.clone();
         stats.add(self.handler.engine.session().refresh_stats());
         stats.add(self.handler.engine.data_mut().refresh_stats());
+        stats.publishers += self.handler.engine.stored().served_count();
         self.frontends.bolt.report_traffic(&mut stats);
         self.frontends.apis.nacos.add_traffic_stats(&mut stats);
         rollcall_io::http::report_traffic(&mut stats);

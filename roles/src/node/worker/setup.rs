@@ -8,6 +8,7 @@ use rollcall_base::runtime::change_trace::ChangeTracer;
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::{Durability, Journal, JournalOptions};
 use rollcall_core::engine::{Engine, EngineOptions};
+use rollcall_core::gateway::stored::ListingOptions;
 use rollcall_core::limits;
 use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::{CoreId, Interner, Name};
@@ -34,6 +35,7 @@ pub(crate) struct EngineSetup {
     pub(crate) has_nacos: bool,
     /// The admin settings from the previous run.
     pub(crate) admin_state: Arc<MetaState>,
+    pub(crate) listing: ListingOptions,
     /// The admin settings file was lost.
     pub(crate) settings_lost: bool,
     /// The node's zone.
@@ -60,13 +62,14 @@ impl EngineSetup {
         let session = Session::with_options(placement, seed, self.session_options.clone());
         let session = session.with_settings(MetaState::clone(&self.admin_state));
         let options = EngineOptions { me, cores, seed };
-        let engine = Engine::new(
+        let mut engine = Engine::new(
             options,
             Clock::now(),
             session,
             data,
             ChangeTracer::new(me.core),
         );
+        engine.stored().load(self.listing.clone());
         let listeners = (self.listeners)(me.core);
         let zone = Name::clone(&self.zone);
         let cancel_policy = self.cancel_policy.clone();

@@ -80,6 +80,7 @@ impl ClusterWorld {
         for app in 0..self.fleet.apps.len() {
             self.excuse(app);
             self.fleet.apps[app].consumer.forget();
+            self.fleet.probed.forget_health(self.now.monotonic);
         }
     }
 
@@ -278,6 +279,9 @@ impl ClusterWorld {
             {
                 self.report(what);
             }
+        }
+        if let Err(what) = self.check_probed_instances(quiet_for) {
+            self.report(what);
         }
     }
 

@@ -1,4 +1,4 @@
-//! The gateway of a simulated core: the production table, listing and config listeners, driven as the
+//! The gateway of a simulated core: the production table and config listeners, driven as the
 //! worker drives them.
 
 use std::collections::BTreeMap;
@@ -10,11 +10,11 @@ use rollcall_core::engine::ClientEffect;
 use rollcall_core::gateway::config::{ConfigListeners, ListenRequest, ListenerId};
 use rollcall_core::gateway::homes::{HomeCandidate, Homes};
 use rollcall_core::gateway::leases::{LeaseEvent, LeaseReply, LeaseRequest};
-use rollcall_core::gateway::stored::{StoredHomeCandidate, StoredHomes, StoredListing};
 use rollcall_core::gateway::{Caller, Guard, Protocol};
 use rollcall_core::gateway_table::{
     ClientKind, GatewayEffect, GatewayHost, GatewayTable, LeaseRoute, Reply, TableOptions,
 };
+use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::{MetaCommand, MetaState, drained};
 use rollcall_core::model::closing::{CloseReason, SocketEndedBy};
@@ -27,7 +27,7 @@ use rollcall_core::support::tables::Seed;
 
 use super::lists::InstanceList;
 use super::settings::{config_name, config_of};
-use super::{CallKind, Delivery, SDKS, Sdk, Target};
+use super::{CallKind, Delivery, SDKS, Sdk, Target, persistent};
 use crate::owners::NEVER;
 use crate::owners::nodes::ClusterWorld;
 use crate::owners::omissions::OmittedRule;
@@ -93,8 +93,9 @@ impl GatewayHost for Sockets {
 
 pub(in crate::owners) struct SimGateway {
     pub(super) table: GatewayTable<Sockets>,
-    /// Only the first core of a session node lists persistent instances.
-    listing: Option<StoredListing>,
+    /// When the next round of health probes is due.
+    probes_at: Instant,
+    pub(super) has_table: bool,
     listeners: ConfigListeners,
     /// The application of each connection that gets pushes.
     apps: BTreeMap<ConnectId, usize>,
@@ -116,12 +117,7 @@ fn caller(app: usize) -> Caller {
 }
 
 impl SimGateway {
-    pub(in crate::owners) fn new(
-        now: Now,
-        core: CoreId,
-        seed: Seed,
-        is_session: bool,
-    ) -> Box<Self> {
+    pub(in crate::owners) fn new(now: Now, core: CoreId, seed: Seed) -> Box<Self> {
         let options = TableOptions {
             core,
             seed,
@@ -131,7 +127,8 @@ impl SimGateway {
         };
         Box::new(Self {
             table: GatewayTable::new(now, Sockets::default(), options),
-            listing: (core == CoreId(0) && is_session).then(StoredListing::default),
+            probes_at: now.monotonic,
+            has_table: false,
             listeners: ConfigListeners::default(),
             apps: BTreeMap::new(),
             pollers: BTreeMap::new(),
@@ -257,11 +254,8 @@ impl SimGateway {
         Some(Delivery::Config(app, target, Some(content)))
     }
 
-    fn on_settings(&mut self, now: Instant, session: &Session) {
+    fn on_settings(&mut self, session: &Session) {
         self.listeners.on_replaced(session.settings().configs());
-        if let Some(listing) = &mut self.listing {
-            listing.reload_all(now, session.settings(), &Guard::default());
-        }
     }
 
     fn handle_timeouts(&mut self, now: Instant) {
@@ -273,12 +267,6 @@ impl SimGateway {
         }
         if self.table.next_timeout().is_some_and(|at| at <= now) {
             self.table.handle_timeout();
-            self.listing
-                .iter_mut()
-                .for_each(|it| it.run_round(now, None));
-        }
-        if let Some(listing) = &mut self.listing {
-            self.table.publish_stored(listing);
         }
     }
 }
@@ -337,7 +325,7 @@ impl ClusterWorld {
         if let GatewayInput::Lease(event) = &input {
             self.log(|| format!("n{} {core:?} leases receive {event:?}", node + 1));
         }
-        let (now, target) = (self.now.monotonic, self.target_at(node, core));
+        let target = self.target_at(node, core);
         let worker = self.processes[node].as_mut().expect("it runs").worker(core);
         let (engine, gateway) = (
             &mut worker.engine,
@@ -365,12 +353,12 @@ impl ClusterWorld {
             }
             GatewayInput::Lease(event) => gateway.table.on_lease_event(event),
             GatewayInput::Apply(command) => {
-                engine.enqueue(session::Event::Meta(command));
-                gateway.on_settings(now, engine.session());
+                engine.apply_setting(command);
+                gateway.on_settings(engine.session());
             }
             GatewayInput::Replace(state) => {
-                engine.enqueue(session::Event::MetaState(state));
-                gateway.on_settings(now, engine.session());
+                engine.replace_settings(state);
+                gateway.on_settings(engine.session());
             }
             GatewayInput::CutOff(is_cut_off) => gateway.table.set_cut_off(is_cut_off),
             GatewayInput::Behind(is_behind) => gateway.listeners.set_behind(is_behind),
@@ -396,6 +384,7 @@ impl ClusterWorld {
                     ..HomeCandidate::default()
                 });
                 self.gateway(node, core).sessions = sessions.collect();
+                self.gateway(node, core).has_table = true;
                 self.update_homes(node, core);
             }
             CoreInput::Unreachable(nodes) => {
@@ -431,7 +420,7 @@ impl ClusterWorld {
     }
 
     fn update_homes(&mut self, node: usize, core: CoreId) {
-        let (now, cores) = (self.now.monotonic, self.process(node).me().weight);
+        let cores = self.process(node).me().weight;
         let worker = self.process_mut(node).worker(core);
         let (me, gateway) = (
             worker.engine.me(),
@@ -442,19 +431,6 @@ impl ClusterWorld {
         }
         let homes = Homes::new(me, cores, gateway.sessions.clone());
         gateway.table.on_lease_event(LeaseEvent::Homes(homes));
-        let reachable = gateway.sessions.iter().filter(|it| !it.is_unreachable);
-        let stored = reachable.map(|it| StoredHomeCandidate {
-            node: it.node,
-            is_peer: it.node != me.node,
-            is_stopping: it.is_stopping,
-        });
-        if gateway
-            .listing
-            .as_mut()
-            .is_some_and(|it| it.set_homes(StoredHomes(stored.collect())))
-        {
-            gateway.on_settings(now, worker.engine.session());
-        }
     }
 
     /// Handles what is due, and passes the queued events to the engine.
@@ -465,6 +441,12 @@ impl ClusterWorld {
         let process = self.process_mut(node);
         let (worker, last) = (&mut process.workers[core.index()], &mut process.stamp);
         let gateway = worker.gateway.as_mut().expect("it has one");
+        let is_round_due = gateway.probes_at <= now.monotonic;
+        if is_round_due {
+            gateway.probes_at = now.monotonic + limits::PROBE_ROUND_INTERVAL;
+        }
+        persistent::poll(&mut worker.engine, is_round_due);
+        gateway.table.publish_stored(worker.engine.stored().home());
         gateway.table.feed(&mut worker.engine, || {
             *last = (now.wall_ms << 16).max(*last + 1);
             *last
@@ -525,10 +507,12 @@ impl ClusterWorld {
             table,
             moving,
             wakes_at,
+            probes_at,
             ..
         } = self.gateway(node, core);
         let timeouts = [
             table.next_timeout(),
+            Some(*probes_at),
             table.host.blocked.map(|it| it.1),
             moving.first().map(|it| it.0),
             (!table.is_idle()).then_some(now),

@@ -97,6 +97,7 @@ impl ClusterWorld {
         }
         let command = time_scale::command(self.meta.state().settings(), TimeScale::Milliseconds);
         self.commit_setting(command);
+        self.store_probed_instances();
     }
 
     fn store_instance(&mut self, app: usize) {
@@ -144,7 +145,7 @@ impl ClusterWorld {
         });
     }
 
-    fn commit_setting(&mut self, command: MetaCommand) {
+    pub(super) fn commit_setting(&mut self, command: MetaCommand) {
         self.meta
             .log
             .commit_admin_command(ClusterCommand::Admin(command));

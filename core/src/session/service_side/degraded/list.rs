@@ -51,6 +51,11 @@ pub(super) struct MergedList {
 }
 
 impl DegradedList {
+    /// The last known list, if there is one.
+    pub(super) fn base(&self) -> Option<&Publishers> {
+        self.base.as_ref().map(|base| &base.publishers)
+    }
+
     /// The version of the last known list, if there is one.
     pub(super) fn base_version(&self) -> Option<DatumVersion> {
         self.base.as_ref().map(|base| base.version)

@@ -12,6 +12,8 @@ use crate::cluster::slots::{
 use crate::data::Data;
 use crate::data::journal::Journal;
 use crate::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
+use crate::gateway::probes::{ClusterPorts, ProbeNetworks, ProbePolicy, ProbeResult};
+use crate::gateway::stored::{ListingEffect, ListingOptions};
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::meta::MetaCommand;
@@ -100,7 +102,12 @@ impl TestCluster {
             let data = Data::new(seed, DatumVersion::UNKNOWN, Journal::off());
             let data = data.with_limits(list_bytes_max, memory);
             let options = EngineOptions { me, cores, seed };
-            (node, Engine::new(options, now, session, data, NoObserver))
+            let mut engine = Engine::new(options, now, session, data, NoObserver);
+            engine.stored().load(ListingOptions {
+                zone: ZONE.into(),
+                ..ListingOptions::default()
+            });
+            (node, engine)
         };
         let mut cluster = Self {
             now,
@@ -186,7 +193,50 @@ impl TestCluster {
 
     /// Has one node apply a change of the settings.
     pub(super) fn apply(&mut self, node: NodeId, command: MetaCommand) {
-        self.send(node, Event::Meta(command));
+        self.engine(node).apply_setting(command);
+        self.settle();
+    }
+
+    /// Lets the members probe for long enough to change a health. Returns those that sent probes.
+    pub(super) fn probe(&mut self, result: ProbeResult) -> Vec<NodeId> {
+        self.probe_from(&Vec::from_iter(self.members.keys().copied()), result)
+    }
+
+    pub(super) fn probe_from(&mut self, nodes: &[NodeId], result: ProbeResult) -> Vec<NodeId> {
+        let policy = ProbePolicy {
+            networks: ProbeNetworks::default(),
+            cluster: ClusterPorts::default(),
+        };
+        let mut senders = BTreeSet::new();
+        for &node in nodes {
+            self.engine(node).stored().run_round(None);
+            self.engine(node).stored().poll();
+            for _ in 0..limits::NACOS_HEALTH_CHECK_THRESHOLD {
+                let mut stored = self.engine(node).stored();
+                stored.run_round(Some(&policy));
+                for effect in stored.poll() {
+                    if let ListingEffect::Probe(probe) = effect {
+                        senders.insert(node);
+                        stored.on_probed(&probe, result);
+                    }
+                }
+                self.advance(limits::NACOS_HEALTH_CHECK_INTERVAL);
+            }
+        }
+        senders.into_iter().collect()
+    }
+
+    /// Declares the owner dead, and gives its slots to the nodes of this row.
+    pub(super) fn fail_over(&mut self, next: SlotRow) {
+        let failed = self.row.owner;
+        self.row = SlotRow {
+            epoch: self.row.epoch.next(),
+            is_complete: false,
+            is_clean_takeover: self.row.first_replica == Some(next.owner),
+            ..next
+        };
+        self.cut(failed);
+        self.remove(failed);
     }
 
     pub(super) fn responses(&self, client: Client) -> Vec<&ClientResponse> {

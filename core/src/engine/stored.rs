@@ -1,0 +1,236 @@
+//! Joins the listing of persistent instances to the settings, the slot table and the shard of its core.
+//!
+//! Settings and slot tables arrive in the order of the Raft log. The listing is brought up to date before
+//! each table, so a new owner knows every instance that the previous one has listed.
+
+use std::sync::Arc;
+
+use crate::cluster::slots::{SlotCount, SlotTable};
+use crate::data::Data;
+use crate::gateway::probes::{ProbePolicy, ProbeResult};
+use crate::gateway::stored::{
+    HomePublisher, InstanceChange, InstanceKey, ListingCore, ListingEffect, ListingOptions, Probe,
+    StoredHomes, StoredListing,
+};
+use crate::history::Cause;
+use crate::machine::Instant;
+use crate::meta::{MetaCommand, MetaState, drained};
+use crate::model::names::DataInfoId;
+use crate::session::{self, Session};
+
+use super::{Engine, EngineOptions, Observer};
+
+/// An engine's state for persistent instances.
+#[derive(Debug, Default)]
+pub(super) struct StoredState {
+    listing: StoredListing,
+    /// `None` on a single node, and until a cluster node has one.
+    table: Option<Arc<SlotTable>>,
+    /// [`StoredHandler::poll`] has work.
+    needs_poll: bool,
+}
+
+/// Borrows an engine for an input that concerns persistent instances.
+#[derive(Debug)]
+pub struct StoredHandler<'a, O>(&'a mut Engine<O>);
+
+impl<O: Observer> Engine<O> {
+    /// Applies a committed change of the settings.
+    pub fn apply_setting(&mut self, command: MetaCommand) {
+        let id = command.value_id().cloned();
+        self.enqueue(session::Event::Meta(command));
+        if let Some(id) = id {
+            self.stored()
+                .update(|listing, core| listing.on_changed(&id, core));
+        }
+    }
+
+    /// Replaces all settings.
+    pub fn replace_settings(&mut self, state: Box<MetaState>) {
+        self.stored()
+            .update(|listing, core| listing.on_replaced(core.meta(), &state));
+        self.enqueue(session::Event::MetaState(state));
+    }
+
+    /// The persistent instances of this core's services.
+    pub fn stored(&mut self) -> StoredHandler<'_, O> {
+        StoredHandler(self)
+    }
+
+    /// Whether the driver must call [`StoredHandler::poll`].
+    #[inline]
+    pub fn has_stored_work(&self) -> bool {
+        self.stored.needs_poll
+    }
+}
+
+impl<O: Observer> StoredHandler<'_, O> {
+    /// Reads all instances from the settings, at startup. It changes no list.
+    pub fn load(&mut self, options: ListingOptions) {
+        self.0.stored.listing = StoredListing::new(options);
+        self.outdate_all();
+        self.catch_up();
+    }
+
+    /// Lists the instances of a single node, whose journal is ready.
+    pub fn serve_standalone(&mut self) {
+        self.0.data.list_persistent_standalone(self.0.now);
+    }
+
+    /// Does a slice of the pending work, and returns what the driver must do. The driver then passes
+    /// [`Self::home`] to its gateway table.
+    pub fn poll(&mut self) -> Vec<ListingEffect> {
+        self.update(|listing, core| listing.advance(core));
+        let stored = &mut self.0.stored;
+        stored.needs_poll = stored.listing.is_busy();
+        std::mem::take(&mut stored.listing.effects)
+    }
+
+    /// What this core publishes for the nodes of earlier releases.
+    pub fn home(&mut self) -> &mut HomePublisher {
+        &mut self.0.stored.listing.home
+    }
+
+    /// Whether the driver must call [`Self::run_round`] at intervals.
+    pub fn needs_rounds(&self) -> bool {
+        !self.0.stored.listing.is_empty()
+    }
+
+    /// Whether those rounds need a policy.
+    pub fn has_probe_targets(&self) -> bool {
+        self.0.stored.listing.has_probe_targets()
+    }
+
+    /// The number of instances that this core serves.
+    pub fn served_count(&self) -> u64 {
+        self.0.stored.listing.served_count() as u64
+    }
+
+    /// Starts the probes that are due. Without a policy, they wait.
+    pub fn run_round(&mut self, policy: Option<&ProbePolicy>) {
+        self.update(|listing, core| listing.run_round(core.now, policy));
+        let overfull = self.0.data.retry_persistent(self.0.now).cloned();
+        self.0
+            .stored
+            .listing
+            .effects
+            .extend(overfull.map(ListingEffect::NoRoom));
+    }
+
+    /// Records the result of a probe.
+    pub fn on_probed(&mut self, probe: &Probe, result: ProbeResult) {
+        self.0.stored.listing.on_probed(probe, result);
+        self.0.stored.needs_poll = true;
+        if let Some((key, change)) = self.0.stored.listing.changes.pop()
+            && self.apply(&key, change)
+        {
+            let is_healthy = result == ProbeResult::Passed;
+            let changed = ListingEffect::HealthChanged(key.service, probe.address, is_healthy);
+            self.0.stored.listing.effects.push(changed);
+        }
+    }
+
+    /// Takes a slot table, before the shard does.
+    pub(super) fn on_table(&mut self, table: &Arc<SlotTable>) {
+        let previous = self.0.stored.table.replace(Arc::clone(table));
+        // The number of slots determines the home core of each service.
+        if slot_count(previous.as_deref()) != table.count() {
+            self.outdate_all();
+        }
+        self.catch_up();
+        self.on_cluster_changed();
+    }
+
+    /// Handles a change of the table, of the degraded slots, or of a peer's link protocol.
+    pub(super) fn on_cluster_changed(&mut self) {
+        self.update(|listing, core| {
+            listing.on_slots_changed();
+            if let Some(table) = core.table {
+                let stopping = Vec::from_iter(drained::stopping_nodes(core.meta(), table));
+                let (me, protocols) = (core.options.me.node, core.session.peer_protocols());
+                listing.set_homes(StoredHomes::of(me, table, &stopping, protocols));
+            }
+        });
+    }
+
+    fn outdate_all(&mut self) {
+        self.update(|listing, core| listing.on_replaced(&MetaState::default(), core.meta()));
+    }
+
+    fn catch_up(&mut self) {
+        while self.0.stored.listing.is_outdated() {
+            self.update(|listing, core| listing.advance(core));
+        }
+    }
+
+    /// Gives the listing an input, and passes its changes to the shard.
+    fn update(&mut self, input: impl FnOnce(&mut StoredListing, &CoreView<'_>)) {
+        let engine = &mut *self.0;
+        engine.handle_queued();
+        let core = CoreView {
+            now: engine.now.monotonic,
+            options: engine.options,
+            table: engine.stored.table.as_deref(),
+            session: &engine.session,
+            data: &engine.data,
+        };
+        input(&mut engine.stored.listing, &core);
+        engine.stored.needs_poll = true;
+        for (key, change) in std::mem::take(&mut engine.stored.listing.changes) {
+            self.apply(&key, change);
+        }
+    }
+
+    /// Returns whether the shard has written the change as the owner.
+    fn apply(&mut self, key: &InstanceKey, change: InstanceChange) -> bool {
+        let Engine {
+            now, session, data, ..
+        } = &mut *self.0;
+        let deregistered = match change {
+            InstanceChange::Removed(Cause::Deregistered) => data.persistent_claim(key).cloned(),
+            _ => None,
+        };
+        let is_written = data.change_persistent(*now, key, change);
+        session.on_persistent_changed(&key.service, deregistered.as_deref().filter(|_| is_written));
+        is_written
+    }
+}
+
+struct CoreView<'a> {
+    now: Instant,
+    options: EngineOptions,
+    table: Option<&'a SlotTable>,
+    session: &'a Session,
+    data: &'a Data,
+}
+
+impl ListingCore for CoreView<'_> {
+    fn now(&self) -> Instant {
+        self.now
+    }
+
+    fn meta(&self) -> &MetaState {
+        self.session.settings()
+    }
+
+    fn has(&self, service: &DataInfoId) -> bool {
+        let slot = slot_count(self.table).slot_of(service.ring_hash());
+        slot.core(self.options.cores) == self.options.me.core
+    }
+
+    fn serves(&self, service: &DataInfoId) -> bool {
+        let Some(table) = self.table else {
+            return !self.session.is_cluster_node();
+        };
+        table.row(table.slot_of(service)).owner == self.options.me.node
+            || self.session.is_degraded(service)
+    }
+
+    fn listed_health(&self, key: &InstanceKey) -> Option<bool> {
+        self.data.persistent_health(key)
+    }
+}
+
+fn slot_count(table: Option<&SlotTable>) -> SlotCount {
+    table.map_or(SlotCount::DEFAULT, SlotTable::count)
+}
