@@ -2,6 +2,7 @@
 //!
 //! Nothing is written to disk, and no more is decompressed than the store could hold.
 
+mod error;
 mod layout;
 mod metadata;
 mod writer;
@@ -18,6 +19,7 @@ use crate::config_kind::{inferred_kind, known_kind};
 use layout::{APP_METADATA, ArchivedFile, Layout, YAML_METADATA};
 use metadata::Metadata;
 
+pub use error::ArchiveError;
 pub use writer::{ExportFormat, write};
 
 /// The size of a metadata file: about 500 bytes for each entry of a full store.
@@ -38,27 +40,38 @@ pub struct Export {
     pub warnings: Vec<String>,
 }
 
+/// What happens to the files that `.metadata.yml` does not list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnlistedFiles {
+    /// They become entries without attributes, so that people can add files to an export.
+    Import,
+    /// They are invalid, as in Nacos.
+    Skip,
+}
+
 /// Reads an export for a namespace. The error says why the whole file is unusable.
 pub fn read(source: impl Read + Seek, namespace: &str) -> Result<Export, String> {
-    read_within(source, namespace, &mut |_| true)
+    read_within(source, namespace, UnlistedFiles::Import, &mut |_| true).map_err(|it| it.why)
 }
 
 /// Like [`read`], but asks `reserve` for the memory of each file before it unpacks that, and fails at the first refusal.
 pub fn read_within(
     source: impl Read + Seek,
     namespace: &str,
+    unlisted: UnlistedFiles,
     reserve: &mut dyn FnMut(usize) -> bool,
-) -> Result<Export, String> {
+) -> Result<Export, ArchiveError> {
     let zip = ZipArchive::new(source);
     let zip = zip.map_err(|error| format!("it is not a complete zip file ({error})"))?;
     if zip.has_duplicate_names() {
-        return Err("it has several files with the same name".to_owned());
+        return Err("it has several files with the same name".to_owned().into());
     }
     // Many programs write UTF-8 names without setting the UTF-8 flag.
     let layout = Layout::of(zip.file_names_raw().map(String::from_utf8_lossy))?;
     let mut reader = ExportReader {
         zip,
         namespace,
+        unlisted,
         reserve,
         decompressed_bytes: 0,
         metadata: Metadata::default(),
@@ -68,7 +81,7 @@ pub fn read_within(
     let (in_root, entries): (Vec<_>, Vec<_>) = layout.files.iter().partition(is_in_root);
     if entries.len() > limits::CONFIG_ENTRIES_MAX {
         let (count, limit) = (entries.len(), limits::CONFIG_ENTRIES_MAX);
-        return Err(format!("it has {count} entries: limit is {limit}"));
+        return Err(format!("it has {count} entries: limit is {limit}").into());
     }
     for file in &layout.outside {
         reader.warn(&file.name(), "ignored, because it is outside the export");
@@ -83,6 +96,7 @@ pub fn read_within(
 struct ExportReader<'a, R> {
     zip: ZipArchive<R>,
     namespace: &'a str,
+    unlisted: UnlistedFiles,
     reserve: &'a mut dyn FnMut(usize) -> bool,
     decompressed_bytes: usize,
     metadata: Metadata,
@@ -108,7 +122,7 @@ impl<R: Read + Seek> ExportReader<'_, R> {
         Ok(())
     }
 
-    fn read_metadata(&mut self, file: &ArchivedFile) -> Result<(), String> {
+    fn read_metadata(&mut self, file: &ArchivedFile) -> Result<(), ArchiveError> {
         let name = file.name();
         let add = match name.as_str() {
             YAML_METADATA => Metadata::add_items,
@@ -121,8 +135,10 @@ impl<R: Read + Seek> ExportReader<'_, R> {
         self.reserve_for(file, METADATA_BYTES_MAX, METADATA_EXPANSION)?;
         let bytes = self.decompress(file, METADATA_BYTES_MAX);
         let text = bytes.and_then(|it| saved_text::decode(it).map_err(|why| format!("it {why}")));
-        let added = text.and_then(|text| add(&mut self.metadata, &text));
-        added.map_err(|why| format!("{name}: {why}"))
+        let added = text
+            .map_err(ArchiveError::from)
+            .and_then(|text| add(&mut self.metadata, &text));
+        added.map_err(|error| error.in_file(&name))
     }
 
     fn read_entries(&mut self, files: &[&ArchivedFile]) -> Result<(), String> {
@@ -152,6 +168,9 @@ impl<R: Read + Seek> ExportReader<'_, R> {
         let [group, data_id] = file.path.as_slice() else {
             return Err("the path is not GROUP/DATA_ID".to_owned());
         };
+        if self.unlisted == UnlistedFiles::Skip && self.metadata.is_unlisted(group, data_id) {
+            return Err(format!("{YAML_METADATA} does not list it"));
+        }
         let attributes = self.metadata.take(group, data_id);
         if file.name().contains(char::REPLACEMENT_CHARACTER) {
             return Err("the name is not UTF-8".to_owned());
@@ -268,7 +287,10 @@ mod tests {
         let [older, newer] = [ExportFormat::V1, ExportFormat::V2].map(|format| {
             let mut zip = Vec::new();
             write(&mut zip, [&entry], format).expect("memory");
-            assert!(read_within(Cursor::new(&zip), "dev", &mut |_| false).is_err());
+            let refused = read_within(Cursor::new(&zip), "dev", UnlistedFiles::Skip, &mut |_| {
+                false
+            });
+            assert!(refused.is_err());
             read(Cursor::new(zip), "dev").expect("an archive").entries
         });
 

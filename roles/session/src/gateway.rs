@@ -57,7 +57,7 @@ use outlets::Outlets;
 use service_lists::ServiceScans;
 
 pub(crate) use calls::Call;
-pub(crate) use config::{ImportOutcome, ImportUpload};
+pub(crate) use config::{ImportFailure, ImportOutcome, ImportUpload};
 pub(crate) use grpc_client::{GrpcCall, GrpcClient, GrpcStream, ResponseKind};
 pub(crate) use http_error::HttpError;
 pub(crate) use outlets::{Endpoints, ListSink, Outlet};

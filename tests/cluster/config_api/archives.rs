@@ -78,10 +78,18 @@ fn a_file_that_is_damaged_empty_or_too_large_for_the_node_stores_nothing() {
 
     assert_eq!(codes(&import(&flawed[..50])), (200, json!(100_004)));
     assert_eq!(codes(&import(&zipped(&[]))), (200, json!(100_005)));
+    let nameless = zipped(&[("G/a", b"1"), (".metadata.yml", b"metadata: [{group: G}]")]);
+    assert_eq!(codes(&import(&nameless)), (200, json!(100_002)));
     let bomb = zipped(&[("G/a", b"1"), (".metadata.yml", &vec![b'['; 2 << 20])]);
     assert_eq!(import(&bomb).status, 413);
 
     let data = import(&flawed).json()["data"].take();
     assert_eq!(data["succCount"], 1);
     assert_eq!(data["unrecognizedData"][0]["itemName"], "G/a b");
+
+    let only_b = b"metadata: [{group: G, dataId: b, type: text}]";
+    let partly_listed = zipped(&[("G/b", b"1"), ("G/c", b"1"), (".metadata.yml", only_b)]);
+    let data = import(&partly_listed).json()["data"].take();
+    assert_eq!(data["succCount"], 1);
+    assert_eq!(data["unrecognizedData"][0]["itemName"], "G/c");
 }

@@ -6,11 +6,15 @@ use yaml_rust2::Event;
 use yaml_rust2::parser::Parser;
 use yaml_rust2::scanner::TScalarStyle;
 
+use super::error::ArchiveError;
+
 /// What an export says about its entries besides their content.
 #[derive(Debug, Default)]
 pub(super) struct Metadata {
     /// The items of `.metadata.yml`, by group and dataId.
     pub(super) items: BTreeMap<(String, String), Attributes>,
+    /// Whether the export has a `.metadata.yml`.
+    has_item_list: bool,
     /// The applications of `.meta.yml`, by [`app_key`].
     apps: BTreeMap<String, String>,
 }
@@ -28,6 +32,12 @@ pub(super) struct Attributes {
 }
 
 impl Metadata {
+    /// Whether there is a `.metadata.yml` that does not list this entry.
+    pub(super) fn is_unlisted(&self, group: &str, data_id: &str) -> bool {
+        let key = (group.to_owned(), data_id.to_owned());
+        self.has_item_list && !self.items.contains_key(&key)
+    }
+
     /// Removes and returns the attributes of an entry.
     pub(super) fn take(&mut self, group: &str, data_id: &str) -> Attributes {
         let item = self.items.remove(&(group.to_owned(), data_id.to_owned()));
@@ -38,7 +48,7 @@ impl Metadata {
     }
 
     /// Adds the lines of `.meta.yml`, each of the form `GROUP.name~extension.app=APPLICATION`.
-    pub(super) fn add_apps(&mut self, text: &str) -> Result<(), String> {
+    pub(super) fn add_apps(&mut self, text: &str) -> Result<(), ArchiveError> {
         let text = text.replace("\r\n", "\n");
         for (line, number) in text.split(['\r', '\n']).map(str::trim).zip(1..) {
             if matches!(line, "" | "---" | "...") || line.starts_with('#') {
@@ -46,20 +56,23 @@ impl Metadata {
             }
             let pair = line.split_once('=');
             let pair = pair.and_then(|(key, app)| Some((key.trim().strip_suffix(".app")?, app)));
-            let (key, app) =
-                pair.ok_or_else(|| format!("line {number} is not GROUP.DATA_ID.app=APPLICATION"))?;
+            let Some((key, app)) = pair else {
+                let why = format!("line {number} is not GROUP.DATA_ID.app=APPLICATION");
+                return Err(ArchiveError::invalid_item(why));
+            };
             self.apps.insert(key.to_owned(), app.trim().to_owned());
         }
         Ok(())
     }
 
     /// Adds the items of `.metadata.yml`: a list of flat mappings under the key `metadata`.
-    pub(super) fn add_items(&mut self, text: &str) -> Result<(), String> {
+    pub(super) fn add_items(&mut self, text: &str) -> Result<(), ArchiveError> {
         let mut reader = ItemReader {
             parser: Parser::new_from_str(text),
             line: 1,
         };
         reader.open_list()?;
+        self.has_item_list = true;
         while let Some(item) = reader.next_item()? {
             let Item {
                 line,
@@ -68,7 +81,8 @@ impl Metadata {
             } = item;
             let mut take = |name| fields.remove(name);
             let (Some(group), Some(data_id)) = (take("group"), take("dataId")) else {
-                return Err(format!("the item at line {line} lacks group or dataId"));
+                let why = format!("the item at line {line} lacks group or dataId");
+                return Err(ArchiveError::invalid_item(why));
             };
             let (kind, app, description) = (take("type"), take("appName"), take("desc"));
             let (tags, data_key) = (take("configTags"), take("encryptedDataKey"));
@@ -83,7 +97,7 @@ impl Metadata {
             };
             self.items.insert((group, data_id), attributes);
         }
-        reader.close()
+        Ok(reader.close()?)
     }
 }
 
@@ -185,7 +199,7 @@ impl ItemReader<'_> {
 mod tests {
     use super::*;
 
-    fn parsed(text: &str) -> Result<Metadata, String> {
+    fn parsed(text: &str) -> Result<Metadata, ArchiveError> {
         let mut metadata = Metadata::default();
         metadata.add_items(text).map(|()| metadata)
     }
@@ -227,7 +241,7 @@ mod tests {
             ("metadata:\n- {group: 'G", "invalid YAML"),
             ("metadata: []\nmetadata: []", "the end of the file"),
         ] {
-            let error = parsed(text).expect_err(text);
+            let error = parsed(text).expect_err(text).why;
 
             assert!(error.contains(why), "{text}: {error}");
         }
@@ -244,6 +258,6 @@ mod tests {
         assert_eq!(metadata.take("G", "plain").app.as_deref(), Some("x=y"));
         assert_eq!(metadata.take("H", "plain"), Attributes::default());
         let damaged = metadata.add_apps("G.a.app=x\r\nnonsense");
-        assert!(damaged.is_err_and(|why| why.starts_with("line 2 ")));
+        assert!(damaged.is_err_and(|it| it.why.starts_with("line 2 ")));
     }
 }

@@ -73,7 +73,9 @@ fn add_item(metadata: &mut String, entry: &ConfigEntry) {
         ("type", kind_of(entry)),
     ];
     let mut indent = "- ";
-    for (name, value) in fields.into_iter().filter(|(_, value)| !value.is_empty()) {
+    // Nacos writes `appName` even if it is empty.
+    let is_written = |&(name, value): &(&str, &str)| name == "appName" || !value.is_empty();
+    for (name, value) in fields.into_iter().filter(is_written) {
         metadata.extend([indent, name, ": ", scalar(value).as_str(), "\n"]);
         indent = "  ";
     }
@@ -82,6 +84,9 @@ fn add_item(metadata: &mut String, entry: &ConfigEntry) {
 /// A text as YAML. Ordinary names have no quotes, as scripts that search Nacos's exports expect.
 fn scalar(text: &str) -> String {
     const KEYWORDS: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"];
+    if text.is_empty() {
+        return "''".to_owned();
+    }
     let is_plain = text.starts_with(char::is_alphabetic)
         && text
             .chars()
@@ -98,4 +103,25 @@ fn scalar(text: &str) -> String {
         _ => it.to_string(),
     });
     format!("\"{}\"", escaped.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use rollcall_core::meta::config::{ConfigAttributes, ConfigKey};
+
+    use super::*;
+
+    #[test]
+    fn an_entry_without_attributes_has_the_item_that_nacos_writes() {
+        let key = ConfigKey::new("", "G", "a").expect("a valid key");
+        let entry = ConfigEntry::new(key, "1".into(), ConfigAttributes::default(), 0);
+        let mut item = String::new();
+
+        add_item(&mut item, &entry.expect("a small entry"));
+
+        assert_eq!(
+            item,
+            "- appName: ''\n  dataId: a\n  group: G\n  type: text\n"
+        );
+    }
 }

@@ -30,7 +30,7 @@ use super::permit::RequestQueue;
 use super::{Gateway, off_core_if_large};
 use listeners::ListenerDriver;
 
-pub(crate) use archives::{ImportOutcome, ImportUpload};
+pub(crate) use archives::{ImportFailure, ImportOutcome, ImportUpload};
 
 /// The configuration entries as one core serves them.
 pub(super) struct ServedConfigs {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{mem, thread};
 
 use bytes::Bytes;
-use rollcall_base::config_archive::{self, Export, ExportFormat};
+use rollcall_base::config_archive::{self, ArchiveError, Export, ExportFormat, UnlistedFiles};
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::config::{ImportPlan, ImportPolicy};
 use rollcall_core::gateway::{Caller, Refusal, RefusalKind};
@@ -46,6 +46,18 @@ pub(crate) struct ImportOutcome {
     pub(crate) unrecognized: Vec<String>,
 }
 
+/// Why an import has failed.
+pub(crate) enum ImportFailure {
+    Unusable(ArchiveError),
+    Refused(Refusal),
+}
+
+impl From<Refusal> for ImportFailure {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
 impl Gateway {
     /// A zip file of entries that the caller may read, which is compressed while it is sent.
     pub(crate) async fn export_configs(
@@ -78,13 +90,12 @@ impl Gateway {
             .map_err(|it| Refusal::new(RefusalKind::Unavailable, it.0))
     }
 
-    /// Stores the entries of a zip file, if the caller may write all of them. An unusable file is
-    /// refused as malformed.
+    /// Stores the entries of a zip file, if the caller may write all of them.
     pub(crate) async fn import_configs(
         &self,
         caller: &Caller,
         upload: ImportUpload,
-    ) -> Result<ImportOutcome, Refusal> {
+    ) -> Result<ImportOutcome, ImportFailure> {
         let (grant, permission) = (self.config_grant(caller), Permission::WriteConfig);
         self.guard.borrow().check_any_config(&grant, permission)?;
         let _permit = self.configs.archives.acquire(caller.peer.ip()).await?;
@@ -104,7 +115,7 @@ impl Gateway {
                 .iter()
                 .try_for_each(|it| guard.check_config(&grant, permission, it.key()))?;
             invalid.extend(warnings);
-            Ok::<_, Refusal>((
+            Ok::<_, ImportFailure>((
                 ImportPlan::new(&store, entries, upload.policy, now_ms),
                 invalid,
                 memory,
@@ -186,7 +197,7 @@ impl Write for PieceWriter<'_> {
 }
 
 /// A form without a file is an empty export.
-fn unpack(upload: &ImportUpload, memory: &mut ImportMemory) -> Result<Export, Refusal> {
+fn unpack(upload: &ImportUpload, memory: &mut ImportMemory) -> Result<Export, ImportFailure> {
     let Some(zip) = Form::file(&upload.content_type, &upload.body, "file") else {
         return Ok(Export::default());
     };
@@ -197,17 +208,17 @@ fn unpack(upload: &ImportUpload, memory: &mut ImportMemory) -> Result<Export, Re
         .count();
     memory.add(zip.len() + files * limits::CONFIG_ARCHIVED_FILE_BYTES)?;
     let mut reserved = Ok(());
-    let export = config_archive::read_within(Cursor::new(zip), &upload.namespace, &mut |bytes| {
-        reserved = memory.add(bytes);
-        reserved.is_ok()
-    });
+    let export = config_archive::read_within(
+        Cursor::new(zip),
+        &upload.namespace,
+        UnlistedFiles::Skip,
+        &mut |bytes| {
+            reserved = memory.add(bytes);
+            reserved.is_ok()
+        },
+    );
     reserved?;
-    export.map_err(|why| {
-        Refusal::new(
-            RefusalKind::Malformed,
-            format!("cannot import the file: {why}"),
-        )
-    })
+    export.map_err(ImportFailure::Unusable)
 }
 
 /// The memory of an import, which grows with what it unpacks.

@@ -15,7 +15,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::http::HttpResponse;
 use serde_json::{Value, json};
 
-use crate::gateway::{ImportOutcome, ImportUpload, off_core};
+use crate::gateway::{ImportFailure, ImportOutcome, ImportUpload, off_core};
 use crate::nacos::Nacos;
 use crate::nacos::http::{RoutedRequest, malformed};
 use crate::nacos::versions::ApiVersion;
@@ -24,7 +24,8 @@ use super::lists::ALL;
 use super::parameters::{group_parameter, header, namespace, text};
 use super::responses::{id_of, uncached};
 
-/// Nacos's codes for a file that cannot be parsed, and for one without entries.
+/// Nacos's codes for a file with invalid metadata, one that cannot be parsed, and one without entries.
+const INVALID_METADATA: u32 = 100_002;
 const UNPARSABLE: u32 = 100_004;
 const EMPTY: u32 = 100_005;
 
@@ -117,8 +118,18 @@ impl Nacos {
         };
         let ((code, message), outcome) =
             match self.gateway.import_configs(request.caller, upload).await {
-                Err(refusal) if refusal.kind != RefusalKind::Malformed => return Err(refusal),
-                Err(refusal) => (failure(UNPARSABLE, refusal), None),
+                Err(ImportFailure::Refused(refusal)) if refusal.kind == RefusalKind::Malformed => {
+                    (failure(UNPARSABLE, refusal), None)
+                }
+                Err(ImportFailure::Refused(refusal)) => return Err(refusal),
+                Err(ImportFailure::Unusable(error)) => {
+                    let code = match error.is_invalid_item {
+                        true => INVALID_METADATA,
+                        false => UNPARSABLE,
+                    };
+                    let why = format!("cannot import the file: {}", error.why);
+                    (failure(code, malformed(why)), None)
+                }
                 Ok(it) if it.written == 0 && it.failed.is_none() && it.skipped.is_empty() => {
                     let why = "the form field file has no zip file with an entry GROUP/DATA_ID";
                     (failure(EMPTY, malformed(why)), Some(it))
