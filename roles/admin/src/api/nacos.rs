@@ -2,19 +2,18 @@
 //! paths on the Nacos port are handed over to this server.
 
 pub(crate) mod moves;
+mod registrations;
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_base::http::params::canonical;
 use rollcall_base::http::reply::ApiError;
-use rollcall_core::model::names::{DEFAULT_INSTANCE_ID, DataInfoId};
-use rollcall_core::protocol::nacos::Instance;
+use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::{
-    ConnectionRow, PageCursor, PublisherRow, Query, RegistrationRow, Selection, SubscriberRow,
+    ConnectionRow, PageCursor, PublisherRow, Query, Selection, SubscriberRow,
 };
 use rollcall_io::http::HttpResponse;
 use serde_json::{Map, Value, json};
@@ -25,6 +24,7 @@ use crate::gather::{self, JsonStream};
 use crate::node::{AdminNode, QueryError};
 
 pub(crate) use moves::move_clients;
+use registrations::ClientNames;
 
 /// The default fraction by which a node may deviate from its share of clients.
 const LOADER_FACTOR: f64 = 0.1;
@@ -50,22 +50,24 @@ pub(crate) async fn show(
             (NacosView::Cluster, _) => out.value(&members).await,
             (NacosView::Current, _) => current(out).await?,
             (NacosView::PublishedBy | NacosView::PublishersOf, ClientScope::Selected(of)) => {
+                let names = ClientNames::of(out, &of).await?;
                 let query = |after| Query::Publishers {
                     selection: of.clone(),
                     after,
                 };
                 let write = async |out: &mut JsonStream, row: PublisherRow| {
-                    out.value(&publisher(view, &row)).await;
+                    out.value(&names.publisher(view, &row)).await;
                 };
                 out.list(query, write).await?;
             }
             (NacosView::SubscribedBy | NacosView::SubscribersOf, ClientScope::Selected(of)) => {
+                let names = ClientNames::of(out, &of).await?;
                 let query = |after| Query::Subscribers {
                     selection: of.clone(),
                     after,
                 };
                 let write = async |out: &mut JsonStream, row: SubscriberRow| {
-                    out.value(&subscriber(view, &row.registration)).await;
+                    out.value(&names.subscriber(view, &row.registration)).await;
                 };
                 out.list(query, write).await?;
             }
@@ -215,63 +217,6 @@ fn connection(row: &ConnectionRow) -> Value {
             "clusterSource": label("source") == "cluster",
         },
     })
-}
-
-/// The Nacos name of a service. Here and below, a field has its names of both version 2 and version 3.
-fn service(id: &DataInfoId) -> Value {
-    let namespace = match id.instance_id() {
-        DEFAULT_INSTANCE_ID => "public",
-        namespace => namespace,
-    };
-    json!({
-        "namespace": namespace,
-        "namespaceId": namespace,
-        "group": id.group(),
-        "groupName": id.group(),
-        "serviceName": id.data_id(),
-    })
-}
-
-/// A client entry. Registration rows have no connection id, so the id's timestamp is 0; lookups
-/// ignore it.
-fn of_client(address: SocketAddr, ip: impl fmt::Display, port: u16) -> Value {
-    let address = canonical(address);
-    let client = format!("0_{}_{}", address.ip(), address.port());
-    json!({ "clientId": client, "ip": ip.to_string(), "port": port })
-}
-
-fn publisher(view: NacosView, row: &PublisherRow) -> Value {
-    let registration = &row.registration;
-    let instance = row.boxes.first().and_then(|text| Instance::parse(text));
-    let Some(Instance {
-        ip, port, cluster, ..
-    }) = instance
-    else {
-        // A publisher of another protocol, whose data is not a Nacos instance.
-        return service(&registration.data_info_id);
-    };
-    let mut client = of_client(registration.address, &ip, port);
-    client["clusterName"] = json!(cluster);
-    if view == NacosView::PublishersOf {
-        return client;
-    }
-    let mut published = service(&registration.data_info_id);
-    published["registeredInstance"] = json!({ "ip": ip, "port": port, "cluster": cluster });
-    published["publisherInfo"] = client;
-    published
-}
-
-fn subscriber(view: NacosView, row: &RegistrationRow) -> Value {
-    let address = canonical(row.address);
-    let mut client = of_client(address, address.ip(), address.port());
-    (client["appName"], client["address"]) = (json!(row.app), json!(address));
-    if view == NacosView::SubscribersOf {
-        return client;
-    }
-    let mut subscribed = service(&row.data_info_id);
-    (client["app"], client["addr"]) = (json!(row.app), json!(address));
-    subscribed["subscriberInfo"] = client;
-    subscribed
 }
 
 /// The number of clients of all protocols on each session node.
