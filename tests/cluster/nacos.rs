@@ -1,6 +1,7 @@
 //! The Nacos HTTP APIs and the gRPC port, with raw clients.
 
 mod client;
+mod fields;
 mod forms;
 mod heartbeats;
 mod operators;

@@ -1,9 +1,12 @@
 //! Takes the session's pushes to the calls and clients that wait for them, and reports their delivery.
 
+use smallvec::SmallVec;
+
+use crate::gateway::ListFormat;
 use crate::meta::time_scale;
-use crate::model::names::ConnectId;
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::protocol::json;
-use crate::protocol::nacos::service_info;
+use crate::protocol::nacos::{InstanceFilter, service_info};
 use crate::query::topic::Projection;
 use crate::session::pushes::PushContent;
 use crate::session::{Event, Session};
@@ -22,47 +25,77 @@ impl<H: GatewayHost> GatewayTable<H> {
             key,
             version,
             body,
-            mut register_ids,
+            register_ids,
         }) = session.push_content(id, number)
         else {
             return;
         };
         // A client that may not subscribe receives an empty list.
         let (service, is_denied) = (&key.data_info_id, key.projection == Projection::Empty);
-        let json = match (is_denied, takes_json) {
-            (false, _) => body,
-            (true, true) => json::encode(service, version, std::iter::empty()).into(),
+        let mut lists = SmallVec::<[_; 1]>::new();
+        match (is_denied, takes_json) {
+            (false, _) => lists.push((body, register_ids)),
+            (true, true) => {
+                let json = json::encode(service, version, std::iter::empty());
+                lists.push((json.into(), register_ids));
+            }
+            // Subscriptions with different filters share this push, but each needs its own list.
             (true, false) => {
                 let time = time_scale::current(session.settings()).ref_time(version);
-                service_info::encode_empty(service, time).into()
+                lists.extend(register_ids.into_iter().filter_map(|name| {
+                    let filter = self.filter_of(id, service, &name)?;
+                    let json = service_info::encode_empty(service, filter, time);
+                    Some((json.into(), vec![name]))
+                }));
             }
-        };
-        register_ids.retain(|name| {
-            // The session may not have handled the end of a subscription or query yet.
-            let connection = self.connections.get(id);
-            connection.is_some_and(|it| it.grants.subscription(service, name).is_some())
-                && self.offer_list(
-                    id,
-                    (service.clone(), name.clone()),
-                    version,
-                    is_denied,
-                    &json,
-                )
+        }
+        lists.retain(|(json, register_ids)| {
+            register_ids.retain(|name| {
+                // The session may not have handled the end of a subscription or query yet.
+                let connection = self.connections.get(id);
+                connection.is_some_and(|it| it.grants.subscription(service, name).is_some())
+                    && self.offer_list(
+                        id,
+                        (service.clone(), name.clone()),
+                        version,
+                        is_denied,
+                        json,
+                    )
+            });
+            !register_ids.is_empty() && (takes_json || !json.is_empty())
         });
-        if register_ids.is_empty() || json.is_empty() && !takes_json || self.withholds_pushes(id) {
+        if lists.is_empty() || self.withholds_pushes(id) {
             self.acknowledge(id, number);
         } else if self.host.has_room_for_push(id) {
-            self.emit(GatewayEffect::Push(
-                id,
-                ListUpdate {
+            for (json, register_ids) in lists {
+                let update = ListUpdate {
                     number,
                     version,
                     json,
                     register_ids,
-                },
-            ));
+                };
+                self.emit(GatewayEffect::Push(id, update));
+            }
         } else {
             session.on_blocked(id, number);
+        }
+    }
+
+    /// The filter of a Nacos subscription.
+    fn filter_of(
+        &self,
+        id: ConnectId,
+        service: &DataInfoId,
+        name: &RegisterId,
+    ) -> Option<&InstanceFilter> {
+        let held = self
+            .connections
+            .get(id)?
+            .grants
+            .subscription(service, name)?;
+        match held.format.as_ref()? {
+            ListFormat::Instances(filter) => Some(filter),
+            ListFormat::Json => None,
         }
     }
 

@@ -15,6 +15,11 @@ use crate::model::version::DatumVersion;
 /// JavaScript for sixty years.
 const OWNERSHIP_BITS: u32 = 3;
 
+/// The `lastRefTime` of an unknown service. It is below that of every list, so that a server without
+/// data cannot empty a client's list. It is not 0, which the nginx upstream module takes for a failed
+/// request: nginx would not start.
+pub const UNKNOWN_REF_TIME: u64 = 1;
+
 /// The unit of `lastRefTime`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimeScale {
@@ -25,16 +30,17 @@ pub enum TimeScale {
 }
 
 impl TimeScale {
-    /// The `lastRefTime` of a list. That of an unknown service is 0 on both scales, so that a server
-    /// without data cannot empty a client's list.
+    /// The `lastRefTime` of a list.
     pub fn ref_time(self, version: DatumVersion) -> u64 {
-        match self {
-            Self::Legacy => version.number() >> OWNERSHIP_BITS,
+        let ordinal = version.number() >> OWNERSHIP_BITS;
+        match (self, version.issued_ms()) {
+            (Self::Legacy, Some(_)) => ordinal,
+            (Self::Legacy, None) => UNKNOWN_REF_TIME + ordinal,
             // A degraded version follows the owner's versions of the same millisecond.
-            Self::Milliseconds => match version.issued_ms() {
-                Some(ms) => ms + u64::from(version.is_degraded()),
-                None => u64::from(version > DatumVersion::UNKNOWN),
-            },
+            (Self::Milliseconds, Some(ms)) => ms + u64::from(version.is_degraded()),
+            (Self::Milliseconds, None) => {
+                UNKNOWN_REF_TIME + u64::from(version > DatumVersion::UNKNOWN)
+            }
         }
     }
 
@@ -155,10 +161,10 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_service_ranks_below_every_list() {
+    fn an_unknown_service_ranks_above_zero_and_below_every_list() {
         for scale in [TimeScale::Legacy, TimeScale::Milliseconds] {
-            assert_eq!(scale.ref_time(DatumVersion::UNKNOWN), 0);
-            assert!(scale.ref_time(DatumVersion::new(8)) > 0);
+            assert_eq!(scale.ref_time(DatumVersion::UNKNOWN), 1);
+            assert!(scale.ref_time(DatumVersion::new(8)) > 1);
         }
     }
 }

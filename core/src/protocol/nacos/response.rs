@@ -4,11 +4,15 @@
 //! The fields that all messages have are written as constant text, which takes a fraction of the
 //! time of serializing them.
 
+#[cfg(test)]
+mod field_tests;
+
 use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::GrpcMessage;
+use super::sdk::Sdk;
+use super::{GrpcMessage, service_info};
 
 /// The response to a call.
 #[derive(Clone, Debug)]
@@ -68,7 +72,7 @@ const ABILITIES: [(&str, bool); 4] = [
 
 impl NacosResponse {
     /// Encodes the response to the request with this id.
-    pub fn encode(self, id: &str) -> GrpcMessage {
+    pub fn encode(self, id: &str, sdk: Sdk) -> GrpcMessage {
         match self {
             Self::ServerCheck(name) => {
                 let more = json!({"connectionId": name, "supportAbilityNegotiation": true});
@@ -87,11 +91,11 @@ impl NacosResponse {
             }
             Self::Subscribed(service) => {
                 let text = encode_response(id, None, &());
-                with_service("SubscribeServiceResponse", text, service)
+                with_service("SubscribeServiceResponse", text, service, sdk)
             }
             Self::Queried(service) => {
                 let text = encode_response(id, None, &());
-                with_service("QueryServiceResponse", text, service)
+                with_service("QueryServiceResponse", text, service, sdk)
             }
             Self::Listed { count, names } => {
                 let more = json!({"count": count, "serviceNames": names});
@@ -107,8 +111,7 @@ impl NacosResponse {
                     false => "SubscribeServiceResponse",
                 };
                 let mut text = encode_response(id, None, &());
-                text.pop();
-                text.extend_from_slice(b",\"serviceInfo\":");
+                let service = open_service(&mut text, service, sdk);
                 let rest = super::ref_time::replace(&service, ref_time, &mut text);
                 GrpcMessage::new(kind, &text, rest)
             }
@@ -145,12 +148,12 @@ pub fn server_request(
 }
 
 /// Encodes the push of a service to a subscriber.
-pub fn notify(request_id: u32, service: Bytes) -> GrpcMessage {
+pub fn notify(request_id: u32, service: Bytes, sdk: Sdk) -> GrpcMessage {
     let mut text = start_text(REQUEST_START);
     text.push(b'"');
     append_json(&request_id, &mut text);
     text.extend_from_slice(br#"","module":"naming"}"#);
-    with_service("NotifySubscriberRequest", text, service)
+    with_service("NotifySubscriberRequest", text, service, sdk)
 }
 
 /// Encodes a liveness probe.
@@ -221,10 +224,22 @@ fn unshared(kind: &str, text: &[u8]) -> GrpcMessage {
 }
 
 /// Appends the encoded service as the last field. Its bytes include the object's closing brace.
-fn with_service(kind: &str, mut text: Vec<u8>, service: Bytes) -> GrpcMessage {
+fn with_service(kind: &str, mut text: Vec<u8>, service: Bytes, sdk: Sdk) -> GrpcMessage {
+    let rest = open_service(&mut text, service, sdk);
+    GrpcMessage::new(kind, &text, rest)
+}
+
+/// Begins the field for the service, and returns the shared bytes that follow for this SDK.
+fn open_service(text: &mut Vec<u8>, service: Bytes, sdk: Sdk) -> Bytes {
     text.pop();
     text.extend_from_slice(b",\"serviceInfo\":");
-    GrpcMessage::new(kind, &text, service)
+    if sdk.rejects_nacos_3_fields()
+        && let Some(fields) = service_info::after_all_ips(&service)
+    {
+        text.push(b'{');
+        return fields;
+    }
+    service
 }
 
 #[cfg(test)]
@@ -255,7 +270,7 @@ mod tests {
 
     #[test]
     fn a_push_is_a_server_request_with_the_service() {
-        let push = notify(u32::MAX, Bytes::from_static(b"[]}"));
+        let push = notify(u32::MAX, Bytes::from_static(b"[]}"), Sdk::Unknown);
 
         let more = json!({"serviceInfo": []});
         let expected = json!({"headers": {}, "requestId": "4294967295", "module": "naming", "serviceInfo": []});

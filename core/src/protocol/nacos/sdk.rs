@@ -38,6 +38,12 @@ impl Sdk {
             _ => Self::Unknown,
         }
     }
+
+    /// Whether its lists must not have `allIps`. Hyperf passes the fields to a constructor by name,
+    /// which throws on one that Nacos 2 lacks. Any other client may be written for Nacos 3.
+    pub fn rejects_nacos_3_fields(self) -> bool {
+        self == Self::Hyperf
+    }
 }
 
 #[cfg(test)]

@@ -23,6 +23,8 @@ pub(crate) use oracle::encode;
 
 /// How long clients may cache a list, in milliseconds.
 pub(crate) const CACHE_MS: u32 = 10_000;
+/// Opens every service. `allIps` is the name that Nacos 3 has for `allIPs`.
+const ALL_IPS_START: &[u8] = br#"{"allIps":false,"#;
 /// Precedes the last field of a service. No string contains these bytes, because JSON escapes its
 /// quotes.
 const HOSTS_FIELD: &[u8] = b",\"hosts\":";
@@ -58,6 +60,8 @@ pub(crate) fn is_protected(healthy: usize, enabled: usize, threshold: f64) -> bo
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ServiceInfo<'a, H> {
+    /// Must stay the first field: see [`after_all_ips`].
+    all_ips: bool,
     name: &'a str,
     group_name: &'a str,
     clusters: &'a str,
@@ -66,7 +70,6 @@ struct ServiceInfo<'a, H> {
     checksum: &'a str,
     #[serde(rename = "allIPs")]
     all_ips_of_2: bool,
-    all_ips: bool,
     reach_protection_threshold: bool,
     valid: bool,
     /// Must stay the last field: see [`hosts`].
@@ -146,6 +149,12 @@ pub fn standalone(service: &Bytes) -> Bytes {
     service.slice(..service.len().saturating_sub(1))
 }
 
+/// An encoded service without its opening brace and `allIps`. The shared bytes are not copied.
+pub(super) fn after_all_ips(service: &Bytes) -> Option<Bytes> {
+    let rest = service.strip_prefix(ALL_IPS_START)?;
+    Some(service.slice_ref(rest))
+}
+
 /// The JSON array of instances within a service from [`standalone`]. The shared bytes are neither
 /// copied nor parsed.
 pub fn hosts(service: &[u8]) -> Option<&[u8]> {
@@ -166,13 +175,10 @@ pub fn find_host(service: &[u8], instance: &Instance) -> Option<NacosHost<'stati
 }
 
 /// Encodes a service without instances, for a client that may not see any.
-pub fn encode_empty(service: &DataInfoId, last_ref_time: u64) -> Vec<u8> {
-    let filter = InstanceFilter {
-        clusters: Name::from(""),
-        only_healthy: false,
-        is_grouped: false,
-    };
-    HostList::select([].iter(), &filter, 0.0).encode(service, last_ref_time)
+///
+/// Clients store a list under its name and clusters, so these follow the filter.
+pub fn encode_empty(service: &DataInfoId, filter: &InstanceFilter, last_ref_time: u64) -> Vec<u8> {
+    HostList::select([].iter(), filter, 0.0).encode(service, last_ref_time)
 }
 
 /// An instance as it appears in lists. `service` is `group@@name`.
@@ -362,7 +368,7 @@ mod tests {
             )
             .into(),
         );
-        let empty = standalone(&encode_empty(&service, last_ref_time).into());
+        let empty = standalone(&encode_empty(&service, &filter, last_ref_time).into());
 
         assert_eq!(hosts(&empty), Some(&b"[]"[..]));
         let found = find_host(&full, &instance).expect("the instance");

@@ -10,9 +10,10 @@ use rollcall_core::gateway_table::{CallResult, Reply};
 use rollcall_core::limits;
 use rollcall_core::model::names::{ConnectId, DataInfoId};
 use rollcall_core::protocol::nacos::failure::{CallType, Failure};
+use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
 use rollcall_core::protocol::nacos::response::NacosResponse;
 use rollcall_core::protocol::nacos::sdk::Sdk;
-use rollcall_core::protocol::nacos::service_info;
+use rollcall_core::protocol::nacos::{InstanceFilter, service_info};
 use rollcall_core::query::ClientInfo;
 use rollcall_io::grpc::GrpcSendQueue;
 use rollcall_io::net::{AppPermit, CloseReason, SocketEndedBy};
@@ -57,7 +58,7 @@ pub(crate) enum ResponseKind {
     },
     Subscribed,
     /// Clients need a list of this service even if none is available.
-    Unsubscribed(DataInfoId),
+    Unsubscribed(DataInfoId, InstanceFilter),
     Queried,
 }
 
@@ -91,8 +92,9 @@ impl GrpcCall {
                 is_batch,
             }),
             ResponseKind::Subscribed => list.map(NacosResponse::Subscribed),
-            ResponseKind::Unsubscribed(service) => {
-                let empty = |_| service_info::encode_empty(&service, 0).into();
+            ResponseKind::Unsubscribed(service, filter) => {
+                let empty =
+                    |_| service_info::encode_empty(&service, &filter, UNKNOWN_REF_TIME).into();
                 Ok(NacosResponse::Subscribed(list.unwrap_or_else(empty)))
             }
             ResponseKind::Queried => list.map(NacosResponse::Queried),
@@ -104,10 +106,10 @@ impl GrpcCall {
 impl GrpcStream {
     pub(crate) fn respond(self, gateway: &Gateway, response: Result<NacosResponse, Refusal>) {
         match response {
-            Ok(response) => self
-                .client
-                .outbox
-                .respond(self.number, response.encode(&self.request_id)),
+            Ok(response) => self.client.outbox.respond(
+                self.number,
+                response.encode(&self.request_id, self.client.sdk.get()),
+            ),
             Err(refusal) => {
                 let failure = answers::refused(self.client.sdk.get(), self.call_type, refusal.kind);
                 self.fail(gateway, failure, &refusal);

@@ -124,9 +124,10 @@ impl Gateway {
         );
         let is_acknowledged = match outlet {
             Some(Outlet::Grpc(client)) => {
-                return client
-                    .outbox
-                    .send(response::notify(number, list.json), Some(number));
+                return client.outbox.send(
+                    response::notify(number, list.json, client.sdk.get()),
+                    Some(number),
+                );
             }
             Some(Outlet::Udp { socket, .. }) => {
                 let message = self

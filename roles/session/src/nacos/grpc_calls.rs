@@ -242,7 +242,7 @@ impl Nacos {
             .update_untimed(|table| table.unsubscribe(id, &service, clusters));
         self.submit(
             stream,
-            ResponseKind::Unsubscribed(service),
+            ResponseKind::Unsubscribed(service, filter.clone()),
             grant,
             |table, grant, call| table.query(id, grant, filter, call),
         );

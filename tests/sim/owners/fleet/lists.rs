@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use rollcall_core::gateway_table::{CallResult, Reply};
 use rollcall_core::model::version::DatumVersion;
+use rollcall_core::protocol::nacos::ref_time::UNKNOWN_REF_TIME;
 
 use super::SERVICES;
 use crate::owners::nodes::ClusterWorld;
@@ -108,7 +109,7 @@ impl ClusterWorld {
         let is_known =
             |it: &&InstanceList| !(it.version.is_degraded() && self.has_lost_degraded_versions);
         // A cluster that has lost every copy of a service does not empty the client's list, by design.
-        cached.take_if(|it| it.ref_time == 0);
+        cached.take_if(|it| it.ref_time <= UNKNOWN_REF_TIME);
         if !app.sdk.orders_lists()
             || cached
                 .as_ref()

@@ -137,7 +137,8 @@ impl ServiceView<'_> {
 
     fn cluster(&self, name: &str, api: ToolApi) -> Value {
         let checker = self.checker(name);
-        let mut cluster = json!({"clusterName": name, "healthChecker": checker, "metadata": {}});
+        let mut cluster =
+            json!({"clusterName": name, "healthChecker": checker, "metadata": {}, "hosts": null});
         if api == ToolApi::V3 {
             cluster["healthyCheckPort"] = UNUSED_PORT.into();
             cluster["useInstancePortForCheck"] = true.into();

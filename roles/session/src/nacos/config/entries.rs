@@ -94,6 +94,11 @@ impl Nacos {
         for unknown in ["createUser", "createIp"] {
             fields[unknown] = Value::Null;
         }
+        if api == ApiVersion::V1 {
+            for unstored in ["use", "effect", "schema"] {
+                fields[unstored] = Value::Null;
+            }
+        }
         with_content(api, fields, Arc::clone(entry.content())).await
     }
 
@@ -170,7 +175,7 @@ fn with_headers(mut response: HttpResponse, entry: &ConfigEntry) -> HttpResponse
         ("last-modified", &modified),
         ("encrypted-data-key", entry.data_key()),
     ];
-    for (name, value) in headers.into_iter().filter(|(_, value)| !value.is_empty()) {
+    for (name, value) in headers {
         // A format that an operator has set need not be a valid header value.
         if let Ok(value) = HeaderValue::from_str(value) {
             response.headers_mut().insert(name, value);
