@@ -14,6 +14,7 @@ mod nacos_tokens;
 mod password;
 mod password_queue;
 mod pattern;
+mod provisional;
 mod rotation;
 mod signer;
 
@@ -40,6 +41,7 @@ pub use nacos_tokens::{NacosTokens, SigningKeyError};
 pub use password::{PasswordCache, PasswordClaim, PasswordHash, PasswordMatch};
 pub use password_queue::{PasswordJob, PasswordQueue};
 pub use pattern::Pattern;
+pub use provisional::{password_id, password_salt};
 pub use rotation::{ImportState, KeySecret, TooManySecrets};
 pub use signer::Signer;
 
@@ -89,10 +91,14 @@ pub struct AccessKey {
     #[serde(default)]
     operates: bool,
     /// The time of the creation or the last rotation in Unix milliseconds, which determines the secret.
+    /// For a chosen password it is usually the [`password_id`] instead.
     pub born_ms: u64,
     /// The creation time of a key that was rotated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     created_ms: Option<u64>,
+    /// Other generations whose clients count as holders of this key, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    aliases: Vec<u64>,
     /// The hash of a chosen password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_hash: Option<PasswordHash>,
@@ -307,7 +313,11 @@ impl AccessKeys {
     /// Returns the name of the key whose permissions this owner has.
     pub fn name_of(&self, owner: RegistrationOwner) -> Option<&str> {
         let (current, name) = self.by_tag.get(&owner.tag())?;
-        (owner.is_certificate() || owner == *current).then_some(&**name)
+        let is_alias = || {
+            let mut aliases = self.find(name).into_iter().flat_map(|key| &key.aliases);
+            aliases.any(|&it| RegistrationOwner::new(name, Some(it)) == owner)
+        };
+        (owner.is_certificate() || owner == *current || is_alias()).then_some(&**name)
     }
 
     /// Returns whether access control is off.

@@ -308,6 +308,7 @@ impl<H: GatewayHost> GatewayTable<H> {
                 self.repeat_pushes(id);
                 self.check_liveness(id);
             }
+            self.close_for_reregistration();
         }
     }
 

@@ -9,9 +9,12 @@ use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
 use crate::limits;
+use crate::machine::Instant;
 
 /// Stands for a hash that the reader may not see.
 const HIDDEN: &str = "***";
+/// The length of the version, the cost and the salt at the start of a hash.
+const SETTINGS_BYTES: usize = 29;
 
 /// A bcrypt hash, as it is stored.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -42,6 +45,11 @@ impl PasswordHash {
             && rest.bytes().all(is_digit)
     }
 
+    /// Whether the two passwords certainly differ. Only hashes with the same salt can show that.
+    pub(super) fn is_of_other_password(&self, other: &Self) -> bool {
+        self != other && self.0.get(..SETTINGS_BYTES) == other.0.get(..SETTINGS_BYTES)
+    }
+
     /// The text, which must reach no log.
     pub fn reveal(&self) -> &str {
         &self.0
@@ -64,6 +72,8 @@ pub struct PasswordClaim {
     password: Zeroizing<Vec<u8>>,
     /// Each with the time of its secret, the newest first.
     hashes: Vec<(u64, PasswordHash)>,
+    /// Set for a provisional login, whose password is hashed with this salt instead of being checked.
+    pub salt: Option<[u8; 16]>,
 }
 
 impl PasswordClaim {
@@ -82,7 +92,20 @@ impl PasswordClaim {
             generation,
             password: Zeroizing::new(significant.collect()),
             hashes,
+            salt: None,
         }
+    }
+
+    pub(super) fn provisional(name: &str, password: &str, salt: [u8; 16]) -> Self {
+        Self {
+            salt: Some(salt),
+            ..Self::new(name, 0, password, Vec::new())
+        }
+    }
+
+    fn provisional_digest(&self) -> [u8; 32] {
+        let digest = Sha256::new().chain_update(self.salt.unwrap_or_default());
+        digest.chain_update(self.password()).finalize().into()
     }
 
     /// The part of the password that bcrypt reads.
@@ -120,9 +143,34 @@ pub struct PasswordCache {
     right: BTreeMap<PasswordHash, [u8; 32]>,
     /// The recent ones, and those before them.
     wrong: [BTreeSet<[u8; 32]>; 2],
+    /// The hashes of provisional logins, each with the earliest time to link it to its key.
+    provisional: BTreeMap<[u8; 32], (PasswordHash, Instant)>,
 }
 
 impl PasswordCache {
+    /// The hash of a provisional claim, if it was computed.
+    pub fn provisional_hash(&self, claim: &PasswordClaim) -> Option<PasswordHash> {
+        Some(self.provisional.get(&claim.provisional_digest())?.0.clone())
+    }
+
+    /// Like [`Self::provisional_hash`], with a rate limit, so that a fleet causes one change of its key.
+    pub fn hash_to_link(&mut self, claim: &PasswordClaim, now: Instant) -> Option<PasswordHash> {
+        let (hash, due_at) = self.provisional.get_mut(&claim.provisional_digest())?;
+        (*due_at <= now).then(|| {
+            *due_at = now + limits::LOGIN_LINK_INTERVAL;
+            hash.clone()
+        })
+    }
+
+    /// Records the hash of a provisional claim.
+    pub fn insert_provisional(&mut self, claim: &PasswordClaim, hash: PasswordHash) {
+        if self.provisional.len() >= limits::PASSWORD_RESULTS_MAX {
+            self.provisional.pop_first();
+        }
+        self.provisional
+            .insert(claim.provisional_digest(), (hash, Instant::default()));
+    }
+
     /// Looks a claim up. The throttle decides whether its sender may learn the result.
     pub fn find(&self, claim: &PasswordClaim) -> PasswordMatch {
         for (born_ms, hash) in &claim.hashes {

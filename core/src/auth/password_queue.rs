@@ -52,9 +52,11 @@ impl<Signal: Clone + Default> PasswordQueue<Signal> {
         let rank = neighbors.clone().count();
         let guesses =
             neighbors.filter(|job| job.address == address && job.claim.name == claim.name);
+        // Anyone can invent user names, so provisional logins leave room for the others, and go last.
+        let share = if claim.salt.is_some() { 4 } else { 1 };
         if guesses.count() > limits::AUTH_FREE_ATTEMPTS as usize
             || rank >= limits::PASSWORD_JOBS_MAX / 2
-            || self.jobs.len() >= limits::PASSWORD_JOBS_MAX
+            || self.jobs.len() >= limits::PASSWORD_JOBS_MAX / share
         {
             return None;
         }
@@ -71,7 +73,10 @@ impl<Signal: Clone + Default> PasswordQueue<Signal> {
 
     /// The job to do next. It stays in the queue, so that more requests can join it.
     pub fn peek(&self) -> Option<PasswordJob<Signal>> {
-        self.jobs.iter().min_by_key(|job| job.rank).cloned()
+        self.jobs
+            .iter()
+            .min_by_key(|job| (job.claim.salt.is_some(), job.rank))
+            .cloned()
     }
 
     /// Removes a finished job.

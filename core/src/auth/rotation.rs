@@ -6,7 +6,8 @@
 use hmac::Mac;
 use serde::{Deserialize, Serialize};
 
-use super::{AccessKey, PasswordClaim, PasswordHash, derive_secret, keyed_mac};
+use super::provisional::is_password_id;
+use super::{AccessKey, PasswordClaim, PasswordHash, derive_secret, keyed_mac, password_id};
 use crate::cluster::link::Secret;
 use crate::limits;
 
@@ -45,6 +46,99 @@ impl AccessKey {
         self.created_ms.unwrap_or(self.born_ms)
     }
 
+    /// Whether the clients that have authenticated with this generation hold this key.
+    pub fn has_generation(&self, generation: u64) -> bool {
+        generation == self.generation() || self.aliases.contains(&generation)
+    }
+
+    fn add_alias(&mut self, generation: u64) {
+        if !self.has_generation(generation) {
+            self.aliases.insert(0, generation);
+            self.aliases.truncate(limits::KEY_ALIASES_MAX);
+        }
+    }
+
+    /// Whether the secret with this time or password id is valid.
+    pub fn has_secret(&self, born_ms: u64, now_ms: u64) -> bool {
+        self.secrets(now_ms).any(|it| it.born_ms == born_ms)
+    }
+
+    /// Accepts the tokens of another secret for a while, but no password for it.
+    fn accept_tokens(&mut self, born_ms: u64, now_ms: u64, until_ms: u64) {
+        if !self.has_secret(born_ms, now_ms) {
+            self.previous.retain(|it| now_ms < it.until_ms);
+            let secret = KeySecret {
+                born_ms,
+                until_ms,
+                password_hash: None,
+            };
+            self.previous.insert(0, secret);
+        }
+    }
+
+    /// Derives the secret that a creation or a rotation has just made from the id of its password.
+    /// A password that `before` still accepts keeps the time, so that its earlier tokens end.
+    pub fn identify_password(&mut self, root: &Secret, before: Option<&Self>, now_ms: u64) {
+        let Some(hash) = &self.password_hash else {
+            return;
+        };
+        let id = password_id(root, hash);
+        let mut earlier = before.into_iter().flat_map(|key| key.secrets(now_ms));
+        if !earlier.any(|it| it.born_ms == id || it.password_hash.as_ref() == Some(hash)) {
+            self.born_ms = id;
+            self.add_alias(id);
+        }
+    }
+
+    /// Records that the provisional logins with this password id had the secret `born_ms`. Returns
+    /// false if that is known, or the secret has ended.
+    pub fn link_login(&mut self, born_ms: u64, id: u64, now_ms: u64) -> bool {
+        let secret = self.secrets(now_ms).find(|it| it.born_ms == born_ms);
+        let Some(secret) = secret.filter(|_| !self.has_generation(id)) else {
+            return false;
+        };
+        self.add_alias(id);
+        let until_ms = secret.until_ms.min(now_ms + limits::LINKED_TOKEN_TTL_MS);
+        self.accept_tokens(id, now_ms, until_ms);
+        true
+    }
+
+    /// What to store when this key from a backup replaces `existing`.
+    ///
+    /// A key that was created again keeps its clients, unless its password is known to differ. Hashes
+    /// with different salts cannot be compared, so that case is like a rotation: tokens last until they
+    /// expire, and the next login needs the restored password.
+    #[must_use]
+    pub fn restored_over(mut self, existing: &Self, now_ms: u64) -> Self {
+        self.fill_hashes(existing);
+        let is_same_key = existing.has_generation(self.generation());
+        let may_share_password = match (&self.password_hash, &existing.password_hash) {
+            (Some(restored), Some(current)) => !restored.is_of_other_password(current),
+            _ => false,
+        };
+        if !is_same_key && !may_share_password {
+            return self;
+        }
+        let generations = [&self.aliases[..], &[self.generation()]].concat();
+        let has_same_secret =
+            self.born_ms == existing.born_ms && self.password_hash == existing.password_hash;
+        if self.lacks_hash() && may_share_password || has_same_secret {
+            let imported = self.imported;
+            self = self.with_secrets_of(existing);
+            self.imported = imported;
+        } else if !is_same_key || may_share_password && self.password_hash == existing.password_hash
+        {
+            self.accept_tokens(existing.born_ms, now_ms, now_ms + limits::TOKEN_TTL_MS);
+        }
+        // The ids of the current registrations contain the generation.
+        if self.generation() != existing.generation() {
+            self.created_ms = Some(existing.generation());
+        }
+        self.aliases.clone_from(&existing.aliases);
+        generations.into_iter().for_each(|it| self.add_alias(it));
+        self
+    }
+
     /// Whether it has no password and was never rotated, so that every release understands it.
     pub fn is_plain(&self) -> bool {
         self.password_hash.is_none() && self.created_ms.is_none()
@@ -68,10 +162,11 @@ impl AccessKey {
 
     /// Whether the password that came from Nacos is valid.
     pub fn has_imported_secret(&self, now_ms: u64) -> bool {
-        self.imported.is_some()
-            && self
-                .secrets(now_ms)
-                .any(|it| it.born_ms == self.generation())
+        // A restore can make its generation an alias. The aliases of later passwords are ids.
+        let is_first = |born_ms| {
+            born_ms == self.generation() || !is_password_id(born_ms) && self.has_generation(born_ms)
+        };
+        self.imported.is_some() && self.secrets(now_ms).any(|it| is_first(it.born_ms))
     }
 
     /// Returns the time of the valid derived secret that `given` is.
@@ -130,6 +225,7 @@ impl AccessKey {
         Self {
             born_ms: existing.born_ms,
             created_ms: existing.created_ms,
+            aliases: existing.aliases.clone(),
             password_hash: existing.password_hash.clone(),
             previous: existing.previous.clone(),
             imported: existing.imported,

@@ -4,6 +4,7 @@
 //! It has a limit of its own for blocked clients, whose publishers are accepted but not stored.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::auth::Permission;
 use crate::limits;
@@ -11,6 +12,7 @@ use crate::model::names::{DataInfoId, OwnerTag, RegisterId, Uuid};
 use crate::protocol::nacos::InstanceFilter;
 
 use super::guard::{Grant, Guard};
+use super::identity::{Caller, Principal};
 
 /// The encoding in which a subscriber receives lists.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,8 +80,11 @@ pub struct GrantTable {
     entries: BTreeMap<GrantKey, GrantEntry>,
     /// The unanswered requests, by number.
     pending: BTreeMap<u32, GrantKey>,
-    /// The grants that a change of the keys has ended.
+    /// The grants that a change of the keys has ended, and those that were denied. The client may
+    /// still count on either.
     lost: BTreeMap<(DataInfoId, Permission), Grant>,
+    /// More were denied than `lost` has.
+    has_lost_more: bool,
 }
 
 impl GrantTable {
@@ -209,9 +214,35 @@ impl GrantTable {
         revoked
     }
 
-    /// Whether `guard` allows something again that was revoked.
+    /// Records a registration that was denied.
+    pub fn on_denied(&mut self, caller: &Caller, permission: Permission, service: &DataInfoId) {
+        let key = (service.clone(), permission);
+        if self.lost.len() < limits::DENIALS_PER_CONNECTION_MAX {
+            self.lost
+                .insert(key, Grant::new(caller, permission, service, false));
+        } else {
+            self.has_lost_more |= !self.lost.contains_key(&key);
+        }
+    }
+
+    /// Gives the permissions of `login` to the grants that no key stands behind.
+    pub fn set_login(&mut self, guard: &Guard, login: &Arc<Principal>) {
+        let held = self.entries.values_mut().map(|it| &mut it.held.grant);
+        for grant in held.chain(self.lost.values_mut()) {
+            if let Some(adopted) = grant.with_login(guard, login) {
+                *grant = adopted;
+            }
+        }
+    }
+
+    /// Whether anything was revoked or denied, and not registered since.
+    pub fn has_lost(&self) -> bool {
+        self.has_lost_more || !self.lost.is_empty()
+    }
+
+    /// Whether `guard` may allow something that was revoked or denied.
     pub fn has_regained(&self, guard: &Guard) -> bool {
-        self.lost.values().any(|grant| guard.still_allows(grant))
+        self.has_lost_more || self.lost.values().any(|grant| guard.still_allows(grant))
     }
 
     /// The number of registrations.

@@ -76,7 +76,7 @@ struct GrantedRight {
 }
 
 impl Grant {
-    fn new(
+    pub(super) fn new(
         caller: &Caller,
         permission: Permission,
         service: &DataInfoId,
@@ -89,6 +89,25 @@ impl Grant {
             service: service.clone(),
             is_unowned,
         }))
+    }
+
+    /// This grant with the permissions of `login` too, if no other key stands behind it.
+    pub(super) fn with_login(&self, guard: &Guard, login: &Arc<Principal>) -> Option<Self> {
+        let caller = self.caller();
+        guard
+            .may_adopt(login, [caller.principal.as_ref(), caller.login.as_deref()])
+            .then(|| {
+                let caller = Caller {
+                    login: Some(Arc::clone(login)),
+                    ..caller.clone()
+                };
+                Self::new(
+                    &caller,
+                    self.permission(),
+                    self.service(),
+                    self.is_unowned(),
+                )
+            })
     }
 
     /// Who was authorized.
@@ -127,9 +146,25 @@ impl Grant {
 #[derive(Clone, Debug)]
 pub struct ConfigGrant(Arc<ConfigHolder>);
 
-#[derive(Debug)]
+impl ConfigGrant {
+    /// Like [`Grant::with_login`].
+    pub(super) fn with_login(&self, guard: &Guard, login: &Arc<Principal>) -> Option<Self> {
+        let holder = &*self.0;
+        guard
+            .may_adopt(login, [holder.principal.as_ref(), holder.login.as_deref()])
+            .then(|| {
+                Self(Arc::new(ConfigHolder {
+                    login: Some(Arc::clone(login)),
+                    ..holder.clone()
+                }))
+            })
+    }
+}
+
+#[derive(Clone, Debug)]
 struct ConfigHolder {
     principal: Option<Principal>,
+    login: Option<Arc<Principal>>,
     /// It has the admin token or an operator certificate, which no change of the keys affects.
     is_administrator: bool,
 }
@@ -176,7 +211,15 @@ impl Guard {
                 [name, secret],
             ),
             Credential::Token(token) => {
-                let is_right = keys.verify_token(token, now_ms) == Some(name);
+                let is_right = keys.verify_token(token, now_ms) == Some(name)
+                    || keys
+                        .read_provisional_token(token, now_ms)
+                        .is_some_and(|(user, id)| {
+                            user == name
+                                && keys
+                                    .find(name)
+                                    .is_some_and(|key| key.has_secret(id, now_ms))
+                        });
                 if !is_right && AccessKeys::is_plausible(token, now_ms) {
                     return None;
                 }
@@ -197,6 +240,19 @@ impl Guard {
         })
     }
 
+    /// The key that a provisional token stands for, if that key does not exist yet. Otherwise only
+    /// [`Self::verify`] decides, because a rotation may have ended the token.
+    pub fn provisional_login(&self, token: &str, now_ms: u64) -> Option<Principal> {
+        let (name, id) = self.keys.read_provisional_token(token, now_ms)?;
+        Some(Principal::key(&name, id)).filter(|it| self.key_name(Some(it)).is_none())
+    }
+
+    /// Whether `login` may stand behind what its connection has registered as these `holders`.
+    fn may_adopt(&self, login: &Principal, holders: [Option<&Principal>; 2]) -> bool {
+        let mut holders = holders.into_iter().flatten();
+        holders.all(|it| it.name == login.name && self.key_name(Some(it)).is_none())
+    }
+
     /// Whether `principal` is the existing key that a credential claims, so that checking the
     /// credential could change nothing.
     pub fn is_authenticated_as(
@@ -215,11 +271,11 @@ impl Guard {
         }
     }
 
-    /// The name of the principal's key, unless that key was removed or created again.
+    /// The name of the principal's key, unless that key was removed or replaced by another.
     pub fn key_name<'a>(&self, principal: Option<&'a Principal>) -> Option<&'a str> {
         let principal = principal?;
         let key = self.keys.find(&principal.name)?;
-        let is_current = principal.generation.is_none_or(|it| it == key.generation());
+        let is_current = principal.generation.is_none_or(|it| key.has_generation(it));
         is_current.then_some(&principal.name)
     }
 
@@ -238,6 +294,11 @@ impl Guard {
     ) -> bool {
         let name = self.key_name(principal);
         self.keys.allows(name, permission, service)
+    }
+
+    fn allows_caller(&self, caller: &Caller, permission: Permission, service: &DataInfoId) -> bool {
+        self.allows(caller.principal.as_ref(), permission, service)
+            || caller.login.is_some() && self.allows(caller.login.as_deref(), permission, service)
     }
 
     /// Whether the owner of a stored registration may publish a service.
@@ -263,7 +324,7 @@ impl Guard {
         service: &DataInfoId,
     ) -> Result<Grant, Refusal> {
         check_service(service)?;
-        if self.allows(caller.principal.as_ref(), permission, service) {
+        if self.allows_caller(caller, permission, service) {
             Ok(Grant::new(caller, permission, service, false))
         } else {
             Err(denied(caller))
@@ -277,8 +338,8 @@ impl Guard {
 
     /// Whether a grant is still valid.
     pub fn still_allows(&self, grant: &Grant) -> bool {
-        let principal = grant.caller().principal.as_ref();
-        grant.0.is_unowned || self.allows(principal, grant.permission(), grant.service())
+        grant.0.is_unowned
+            || self.allows_caller(grant.caller(), grant.permission(), grant.service())
     }
 
     /// Checks that a grant is still valid, and is for this permission.
@@ -345,6 +406,7 @@ impl Guard {
             && self.admin_role(caller.principal.as_ref()) < AdminRole::Operate;
         ConfigGrant(Arc::new(ConfigHolder {
             principal: caller.principal.clone(),
+            login: caller.login.clone(),
             is_administrator,
         }))
     }
@@ -353,6 +415,7 @@ impl Guard {
         self.is_open()
             || grant.0.is_administrator
             || self.admin_role(grant.0.principal.as_ref()) == AdminRole::Administer
+            || self.admin_role(grant.0.login.as_deref()) == AdminRole::Administer
     }
 
     /// Whether a grant has a permission on a configuration entry.
@@ -363,7 +426,14 @@ impl Guard {
         key: &ConfigKey,
     ) -> bool {
         let names = [key.data_id(), key.namespace(), key.group()];
-        let mut patterns = self.patterns(grant.0.principal.as_ref(), permission);
+        let of_login = grant
+            .0
+            .login
+            .iter()
+            .flat_map(|it| self.patterns(Some(it), permission));
+        let mut patterns = self
+            .patterns(grant.0.principal.as_ref(), permission)
+            .chain(of_login);
         self.covers_all_configs(grant) || patterns.any(|pattern| pattern.covers_names(names))
     }
 

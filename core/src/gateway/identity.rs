@@ -94,6 +94,10 @@ impl Protocol {
 pub struct Caller {
     /// `None` if it presented no valid credential.
     pub principal: Option<Principal>,
+    /// A key that the caller holds if it exists, now or later. Its permissions keep the caller's
+    /// registrations, but it owns none of them. A lease message carries it separately.
+    #[serde(skip)]
+    pub login: Option<Arc<Principal>>,
     /// Whether it may act on the registrations of others.
     pub is_operator: bool,
     /// Its address.
@@ -107,6 +111,7 @@ impl Caller {
     pub fn new(principal: Option<Principal>, peer: SocketAddr, protocol: Protocol) -> Self {
         Self {
             principal,
+            login: None,
             is_operator: false,
             peer,
             protocol,

@@ -40,6 +40,41 @@ pub struct Revocation {
 }
 
 impl Revocation {
+    /// Whether the change ends a publisher of a Bolt connection.
+    pub fn ends_publisher(
+        &self,
+        connect_id: ConnectId,
+        id: &RegisterId,
+        service: &DataInfoId,
+    ) -> bool {
+        !self.allows_publisher(connect_id, id, service)
+            && self.may_publish(&self.change.before, connect_id, id, service)
+    }
+
+    /// Whether a Bolt connection may have this publisher.
+    pub fn allows_publisher(
+        &self,
+        connect_id: ConnectId,
+        id: &RegisterId,
+        service: &DataInfoId,
+    ) -> bool {
+        self.may_publish(&self.change.after, connect_id, id, service)
+    }
+
+    /// The keys of a connection also cover what it has published before they existed.
+    fn may_publish(
+        &self,
+        guard: &Guard,
+        connect_id: ConnectId,
+        id: &RegisterId,
+        service: &DataInfoId,
+    ) -> bool {
+        let mut principals = self.principals.get(&connect_id).into_iter().flatten();
+        guard.allows_publisher(id, service)
+            || id.owner().is_none()
+                && principals.any(|it| guard.allows(Some(it), Permission::Publish, service))
+    }
+
     /// Whether a Bolt connection may subscribe to a service, or to a configuration value.
     pub fn allows_subscriber(
         &self,

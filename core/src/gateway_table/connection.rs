@@ -16,6 +16,7 @@ use crate::session::Event;
 
 use super::polls::PolledSubscriptions;
 use super::repeats::PushRepeats;
+use super::revocation::Reregistration;
 
 /// A subscription of a connection. Its id is unique only within its service.
 pub(super) type SubscriptionId = (DataInfoId, RegisterId);
@@ -75,6 +76,7 @@ pub(super) struct Connection<P> {
     pub(super) sdk: Sdk,
     /// Its publishers and subscriptions.
     pub(super) grants: GrantTable,
+    pub(super) reregistration: Reregistration,
     /// The numbers of the calls that wait for a list.
     pub(super) calls: BTreeSet<(SubscriptionId, u32)>,
     /// When a subscription was last answered without its list.
@@ -136,6 +138,7 @@ impl<P> Connections<P> {
             sdk: Sdk::Unknown,
             list_missed_at: None,
             grants: GrantTable::default(),
+            reregistration: Reregistration::default(),
             calls: BTreeSet::new(),
             repeats: PushRepeats::default(),
             polled: PolledSubscriptions::new(),

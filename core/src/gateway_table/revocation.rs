@@ -1,11 +1,35 @@
 //! Applies a change of the access keys to the connections and leases.
+//!
+//! A gRPC client cannot be notified that a registration has ended, and some SDKs never repeat one that
+//! was denied. They all register again after a reconnect. So a connection is closed when it has
+//! nothing left, or when it may have what it lacks. A grace period then covers its other publishers.
 
-use crate::gateway::Guard;
+use std::sync::Arc;
+
+use crate::auth::Permission;
+use crate::gateway::{Caller, Guard, Principal};
 use crate::history::Cause;
+use crate::limits;
+use crate::machine::Instant;
 use crate::model::closing::{CloseReason, SocketEndedBy};
-use crate::model::names::ConnectId;
+use crate::model::names::{ConnectId, DataInfoId};
 
-use super::{GatewayHost, GatewayTable};
+use super::{ClientKind, GatewayHost, GatewayTable};
+
+/// The reasons to make a client register again.
+#[derive(Debug, Default)]
+pub(super) struct Reregistration {
+    has_regained: bool,
+    /// Since when the client's token stands for no key. An idle client does not show its next one.
+    token_stale_since: Option<Instant>,
+}
+
+impl Reregistration {
+    fn is_due(&self, now: Instant) -> bool {
+        let has_waited = |at| now.since(at) >= limits::STALE_TOKEN_RETRY;
+        self.has_regained || self.token_stale_since.is_some_and(has_waited)
+    }
+}
 
 impl<H: GatewayHost> GatewayTable<H> {
     /// Ends the registrations, subscriptions and leases that these keys do not allow.
@@ -17,28 +41,68 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.end_denied_leases();
     }
 
-    /// A client registers again only after a reconnect. So its connection is closed when it has
-    /// nothing left, or when a permission that it lost returns.
+    /// Records that a connection holds the key `login`, which then covers what it has registered
+    /// without one. `guard` may be the one that is about to be set.
+    pub fn set_login(&mut self, id: ConnectId, guard: &Guard, login: &Arc<Principal>) {
+        if let Some(connection) = self.connections.open_mut(id) {
+            connection.grants.set_login(guard, login);
+            connection.reregistration = Reregistration {
+                has_regained: connection.grants.has_regained(guard),
+                token_stale_since: None,
+            };
+        }
+    }
+
+    /// Records whether a connection has a token that stands for no key.
+    pub fn set_token_stale(&mut self, id: ConnectId, is_stale: bool) {
+        if let Some(connection) = self.connections.open_mut(id) {
+            let since = &mut connection.reregistration.token_stale_since;
+            *since = is_stale.then(|| since.unwrap_or(self.now.monotonic));
+        }
+    }
+
+    /// Records that a connection's registration or subscription was denied.
+    pub fn on_denied(
+        &mut self,
+        id: ConnectId,
+        caller: &Caller,
+        permission: Permission,
+        service: &DataInfoId,
+    ) {
+        if let Some(connection) = self.connections.open_mut(id) {
+            connection.grants.on_denied(caller, permission, service);
+        }
+    }
+
+    /// Closes some of the connections whose clients must register again.
+    pub(super) fn close_for_reregistration(&mut self) {
+        let due = self.connections.iter().filter(|it| {
+            it.kind == ClientKind::Grpc
+                && !it.is_closing
+                && it.grants.has_lost()
+                && it.reregistration.is_due(self.now.monotonic)
+        });
+        let due = due.map(|it| it.id).take(limits::RECONNECTS_PER_SWEEP_MAX);
+        for id in Vec::from_iter(due) {
+            self.close(id, SocketEndedBy::Operator);
+        }
+    }
+
     fn revoke(&mut self, id: ConnectId) {
         let Some(connection) = self.connections.open_mut(id) else {
             return;
         };
         let (grants, guard) = (&mut connection.grants, &self.options.guard);
         let revoked = grants.revoke(guard);
+        connection.reregistration.has_regained = grants.has_regained(guard);
         // A watcher learns of a lost subscription only by the end of its connection.
-        let is_useless = grants.is_empty() || connection.kind.takes_json();
-        let ended_by = if !revoked.is_empty() && is_useless {
-            Some(SocketEndedBy::Us(CloseReason::NoRight))
-        } else {
-            let may_return = connection.kind.notices_close() && grants.has_regained(guard);
-            may_return.then_some(SocketEndedBy::Operator)
-        };
+        let is_useless = !revoked.is_empty() && (grants.is_empty() || connection.kind.takes_json());
         for held in revoked {
             // This fails only on a closing connection.
             let _ = self.withdraw(id, held, Cause::Revoked);
         }
-        if let Some(ended_by) = ended_by {
-            self.close(id, ended_by);
+        if is_useless {
+            self.close(id, SocketEndedBy::Us(CloseReason::NoRight));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of a table with the engine of a single node.
 
 mod pacing;
+mod reregistration;
 mod sdks;
 
 use std::time::Duration;

@@ -28,7 +28,7 @@ pub const PRINCIPALS_PER_CONNECTION_MAX: usize = 16;
 pub const REFUSAL_LOG_APPS_MAX: usize = 16;
 /// The length of a password that bcrypt reads.
 pub const PASSWORD_BYTES_MAX: usize = 72;
-/// The bcrypt cost of a chosen password, as in Nacos.
+/// The bcrypt cost of a chosen password, as in Nacos. Password ids depend on it, so it must not change.
 pub const PASSWORD_COST: u32 = 10;
 /// The bcrypt costs of imported hashes. The highest takes about a second.
 pub const PASSWORD_COSTS: std::ops::RangeInclusive<u32> = 4..=14;
@@ -49,3 +49,24 @@ pub const PREVIOUS_SECRETS_MAX: usize = 3;
 pub const OVERLAP_DAYS_MAX: u64 = 30;
 /// Maximum size of a token from Nacos, and of its signing key.
 pub const NACOS_TOKEN_BYTES_MAX: usize = 4 << 10;
+/// The lifetime that is reported for a provisional token. Most SDKs log in again only shortly before
+/// that time, and only a login shows that a password matches an imported hash.
+pub const PROVISIONAL_TOKEN_REFRESH: Duration = Duration::from_secs(60);
+/// How long a provisional login waits for bcrypt. SDKs give up after 3 s.
+pub const PROVISIONAL_WAIT_MAX: Duration = Duration::from_secs(2);
+/// How long provisional tokens work after their login was linked to a key.
+pub const LINKED_TOKEN_TTL_MS: u64 = 10 * 60_000;
+/// The shortest time between two attempts of a node to link one provisional login to its key.
+pub const LOGIN_LINK_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of other generations that count as one key. The oldest makes room for another.
+pub const KEY_ALIASES_MAX: usize = 32;
+/// Maximum number of denied registrations that are remembered for one gRPC connection. With more,
+/// the client reconnects after every change of the keys.
+pub const DENIALS_PER_CONNECTION_MAX: usize = 128;
+/// Maximum number of gRPC connections that a core closes in a second because a permission has returned.
+pub const RECONNECTS_PER_SWEEP_MAX: usize = 200;
+/// A client that lacks a registration because its token is stale reconnects after this time, since
+/// it may have logged in again.
+pub const STALE_TOKEN_RETRY: Duration = Duration::from_secs(300);
+/// Maximum size of the token or signature that is kept for a connection.
+pub const KEPT_CREDENTIAL_BYTES_MAX: usize = 4 << 10;

@@ -211,10 +211,11 @@ impl PeerMessenger {
 
     /// Queues a lease message. Returns false if no link is up that can carry it.
     pub fn send_lease(&self, node: NodeId, message: &LeaseMessage) -> bool {
-        self.links.protocol(node) >= Some(LeaseMessage::PROTOCOL)
+        let protocol = self.links.protocol(node).unwrap_or_default();
+        protocol >= LeaseMessage::PROTOCOL
             && self
                 .links
-                .notify(node, LeaseMessage::TOPIC, &message.encode())
+                .notify(node, LeaseMessage::TOPIC, &message.encode_for(protocol))
                 .is_ok()
     }
 

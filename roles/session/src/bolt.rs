@@ -236,7 +236,10 @@ impl ClientHandler {
                 return Flow::Continue;
             }
         };
-        if !self.permissions.is_open() {
+        if self.permissions.is_open() {
+            self.permissions
+                .on_open_request(connect_id, frame, &request);
+        } else {
             let engine = &mut self.engine;
             let session = move || &*{ engine }.session();
             self.permissions

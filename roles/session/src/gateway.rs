@@ -13,6 +13,7 @@ mod grpc_client;
 mod history;
 mod http_error;
 mod leases;
+mod logins;
 mod outlets;
 mod overrides;
 mod permit;

@@ -222,7 +222,12 @@ impl HttpService for HttpPort {
     type Context = Destination;
 
     fn prepare(&self, head: &RequestHead, peer: SocketAddr) -> Option<Preparation> {
-        if !is_v1_path(head.uri.path()) || !self.gateway.has_passwords() {
+        let may_have_password = || {
+            self.gateway.has_passwords()
+                || head.headers.contains_key(hyper::header::AUTHORIZATION)
+                || head.uri.query().is_some_and(|it| it.contains("password"))
+        };
+        if !is_v1_path(head.uri.path()) || !may_have_password() {
             return None;
         }
         let form = Form::of_request(head.uri.query(), None, &[]).ok()?;

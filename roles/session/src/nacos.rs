@@ -34,7 +34,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rollcall_base::runtime::messages::ClusterTopology;
 use rollcall_core::auth::Permission;
-use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal};
+use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::{MetaState, time_scale};
 use rollcall_core::model::names::{ConnectId, DataInfoId};
@@ -235,6 +235,27 @@ impl Nacos {
     ) -> Result<Grant, Refusal> {
         self.gateway
             .authorize(caller, permission, &self.id_of(service))
+    }
+
+    /// Like [`Self::authorize`], for what an SDK keeps even if it is denied. The client is made to
+    /// register again once it has the permission.
+    fn authorize_registration(
+        &self,
+        id: ConnectId,
+        caller: &Caller,
+        permission: Permission,
+        service: &NacosService,
+    ) -> Result<Grant, Refusal> {
+        let grant = self.authorize(caller, permission, service);
+        if grant
+            .as_ref()
+            .is_err_and(|it| it.kind == RefusalKind::Denied)
+        {
+            let service = self.id_of(service);
+            self.gateway
+                .update_untimed(|table| table.on_denied(id, caller, permission, &service));
+        }
+        grant
     }
 }
 

@@ -17,6 +17,7 @@ use rollcall_core::protocol::sofa::Credentials;
 use rollcall_core::session::request::{ClientRequest, RegistrationInfo};
 use rollcall_core::session::response::{ClientResponse, ReplyTo};
 use rollcall_core::session::{RefusalReason, Session};
+use rollcall_io::clock::Clock;
 
 /// The guard that all front ends of one core share.
 pub(crate) type SharedGuard = Rc<RefCell<Guard>>;
@@ -28,6 +29,25 @@ pub struct BoltPermissions {
     pub(super) node_guard: Arc<NodeGuard>,
     /// The connections that presented a credential or have scoped ids. Bounded by the connections.
     clients: HashMap<ConnectId, BoltClient>,
+    /// The signatures that matched no key. A restore may bring the key. Bounded by the connections.
+    unmatched: HashMap<ConnectId, UnmatchedSignature>,
+    /// By slot, the connection whose first registration was searched for a signature.
+    searched: Vec<Option<ConnectId>>,
+}
+
+struct UnmatchedSignature {
+    credentials: Credentials<'static>,
+    received_ms: u64,
+    /// The key that it has matched since.
+    principal: Option<Principal>,
+}
+
+impl std::fmt::Debug for UnmatchedSignature {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("UnmatchedSignature")
+            .field(&self.principal)
+            .finish()
+    }
 }
 
 #[derive(Debug, Default)]
@@ -46,7 +66,7 @@ impl BoltPermissions {
         Self {
             guard,
             node_guard,
-            clients: HashMap::new(),
+            ..Self::default()
         }
     }
 
@@ -61,12 +81,74 @@ impl BoltPermissions {
         if !self.clients.is_empty() {
             self.clients.remove(&id);
         }
+        self.unmatched.remove(&id);
     }
 
-    /// The principals of each connection.
-    pub fn principals(&self) -> BTreeMap<ConnectId, Vec<Principal>> {
+    /// The principals of each connection, including the keys that its earlier signature matches.
+    pub fn principals(&mut self) -> BTreeMap<ConnectId, Vec<Principal>> {
         let all = |client: &BoltClient| client.identity.principals().cloned().collect();
-        self.clients.iter().map(|(&id, it)| (id, all(it))).collect()
+        let mut principals: BTreeMap<_, Vec<_>> =
+            self.clients.iter().map(|(&id, it)| (id, all(it))).collect();
+        let guard = self.guard.borrow();
+        for (&id, signature) in &mut self.unmatched {
+            let credential = Credential::Signature(&signature.credentials);
+            let checked = guard.verify(credential, signature.received_ms);
+            if let Some(principal) = checked.and_then(|it| it.principal) {
+                signature.principal = Some(principal);
+            }
+            principals
+                .entry(id)
+                .or_default()
+                .extend(signature.principal.clone());
+        }
+        principals
+    }
+
+    /// Keeps the signature of a connection's first registration while access control is off.
+    #[inline]
+    pub(crate) fn on_open_request(
+        &mut self,
+        id: ConnectId,
+        frame: &Frame<'_>,
+        request: &ClientRequest,
+    ) {
+        let slot = id.slot as usize;
+        if self.searched.get(slot) == Some(&Some(id)) || request.required_permission().is_none() {
+            return;
+        }
+        self.searched
+            .resize(self.searched.len().max(slot + 1), None);
+        self.searched[slot] = Some(id);
+        if let Some(credentials) = Credentials::of(frame) {
+            self.keep_unmatched(id, &credentials);
+        }
+    }
+
+    #[cold]
+    fn keep_unmatched(&mut self, id: ConnectId, signed: &Credentials<'_>) {
+        let parts = [
+            &signed.access_key,
+            &signed.instance_id,
+            &signed.timestamp,
+            &signed.signature,
+        ];
+        if parts.iter().map(|it| it.len()).sum::<usize>() > limits::KEPT_CREDENTIAL_BYTES_MAX {
+            return;
+        }
+        self.unmatched.entry(id).or_insert_with(|| {
+            let [access_key, instance_id, timestamp, signature] =
+                parts.map(|it| it.to_string().into());
+            UnmatchedSignature {
+                credentials: Credentials {
+                    access_key,
+                    instance_id,
+                    timestamp,
+                    signature,
+                },
+                received_ms: Clock::now().wall_ms,
+                principal: None,
+            }
+        });
     }
 
     /// Whether every request is allowed.
@@ -86,8 +168,9 @@ impl BoltPermissions {
         let Some((permission, service)) = request.required_permission() else {
             return;
         };
-        let throttled = Credentials::of(frame).and_then(|it| {
-            self.authenticate(id, Credential::Signature(&it), session)
+        let credentials = Credentials::of(frame);
+        let throttled = credentials.as_ref().and_then(|it| {
+            self.authenticate(id, Credential::Signature(it), session)
                 .err()
         });
         let (guard, principal) = (self.guard.borrow(), self.principal(id));
@@ -101,6 +184,11 @@ impl BoltPermissions {
                 Some(refusal) => RefusalReason::Guarded(Box::new(refusal)),
                 None => RefusalReason::PermissionDenied(name.into()),
             });
+        }
+        let is_unmatched = principal.is_none();
+        drop(guard);
+        if let Some(credentials) = credentials.filter(|_| is_unmatched) {
+            self.keep_unmatched(id, &credentials);
         }
     }
 

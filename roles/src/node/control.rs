@@ -9,6 +9,7 @@ mod cluster_ports;
 mod config_writes;
 mod core_health;
 mod core_requests;
+mod logins;
 mod stored_writes;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -177,9 +178,10 @@ impl Control {
     /// Handles the messages from the cores. Returns how many cores finished draining.
     fn receive(self: &Rc<Self>) -> u16 {
         let (mut drained, mut events, mut requests) = (0, Vec::new(), Vec::new());
-        let mut endings = Vec::new();
+        let (mut endings, mut links) = (Vec::new(), Vec::new());
         self.cores.receive(|message| match message {
             ToControl::EndOverride(ending) => endings.push(ending),
+            ToControl::LinkLogin(link) => links.push(link),
             ToControl::Drained => drained += 1,
             ToControl::Owner(report) => events.push(Event::Owner(report)),
             ToControl::Probed(core, links, stored) => {
@@ -200,6 +202,10 @@ impl Control {
         });
         if let Some(member) = self.member.get() {
             events.into_iter().for_each(|event| member.handle(event));
+        }
+        for link in links {
+            let node = Rc::clone(self);
+            rt::spawn(async move { logins::link(&*node, &link).await });
         }
         for ending in endings {
             let node: Rc<dyn rollcall_admin::AdminNode> = Rc::clone(self) as _;

@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 use super::{ALL, listed, publish, send};
 
 const LIST: &str = "/nacos/v1/ns/instance/list?serviceName=shop";
-const PASSWORD: &str = "Old@pass 1";
+pub(super) const PASSWORD: &str = "Old@pass 1";
 /// Made by libxcrypt.
 const HASH: &str = "$2a$04$abcdefghijklmnopqrstuuRCbdbuszg4YM67xsflzenRy8d.UQYNq";
 const SIGNING_KEY: &str = "dGhlIHNpZ25pbmcga2V5IG9mIHRoZSBOYWNvcyBpbiB0aGVzZSB0ZXN0cw==";
@@ -26,7 +26,7 @@ const REFUSED_TOKENS: [&str; 3] = [
     "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJzaG9wIiwiZXhwIjo0MTAyNDQ0ODAwfQ.uvddcJpA_frElllLPgnaD3gyoH0ajsx0vc791gx3ev8",
 ];
 
-fn user(name: &str, password: &str) -> Key {
+pub(super) fn user(name: &str, password: &str) -> Key {
     Key {
         name: name.to_owned(),
         secret: password.to_owned(),
@@ -34,13 +34,13 @@ fn user(name: &str, password: &str) -> Key {
 }
 
 /// Calls `run` with the path of a file that has this line.
-fn with_file<T>(line: &str, run: impl FnOnce(&str) -> T) -> T {
+pub(super) fn with_file<T>(line: &str, run: impl FnOnce(&str) -> T) -> T {
     let file = NamedTempFile::new().expect("a temporary file");
     std::fs::write(&file, format!("{line}\n")).expect("a file of ours");
     run(file.path().to_str().expect("text"))
 }
 
-fn import(node: &Rollcall, name: &str, may: &str) -> Json {
+pub(super) fn import(node: &Rollcall, name: &str, may: &str) -> Json {
     let body = json!({"name": name, "passwordHash": HASH, "subscribe": ["*"], "may": may});
     let reply = http::post(node.addresses.meta, "/api/access/import", &body.to_string());
     reply.json()["data"]["outcome"].clone()

@@ -12,9 +12,10 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use crate::auth::Permission;
-use crate::gateway::{ConfigGrant, Guard, Refusal, RefusalKind};
+use crate::gateway::{ConfigGrant, Guard, Principal, Refusal, RefusalKind};
 use crate::limits;
 use crate::machine::Instant;
 use crate::meta::config::{ConfigKey, ConfigStore};
@@ -93,6 +94,22 @@ impl Listener {
         self.due.remove(key);
         let number = self.listens.get_mut(key)?.sent.take()?;
         Some((number, self.sent.remove(&number)?))
+    }
+
+    /// Returns whether a notification has become due.
+    fn check_permissions(&mut self, guard: &Guard) -> bool {
+        let (mut toggled, mut is_due) = (Vec::new(), false);
+        for (key, listen) in &mut self.listens {
+            let is_allowed = guard.covers_config(&listen.grant, Permission::ReadConfig, &key.key);
+            if std::mem::replace(&mut listen.is_allowed, is_allowed) != is_allowed {
+                toggled.push(key.clone());
+            }
+        }
+        for key in toggled {
+            self.settle(&key);
+            is_due |= self.on_change(key);
+        }
+        is_due
     }
 
     /// Returns whether a notification has become due.
@@ -343,20 +360,24 @@ impl ConfigListeners {
     /// because they may have missed a change.
     pub fn on_keys_changed(&mut self, guard: &Guard) {
         for (&id, listener) in &mut self.listeners {
-            let mut toggled = Vec::new();
-            for (key, listen) in &mut listener.listens {
-                let is_allowed =
-                    guard.covers_config(&listen.grant, Permission::ReadConfig, &key.key);
-                if std::mem::replace(&mut listen.is_allowed, is_allowed) != is_allowed {
-                    toggled.push(key.clone());
-                }
+            if listener.check_permissions(guard) {
+                self.ready.insert(id);
             }
-            for key in toggled {
-                listener.settle(&key);
-                if listener.on_change(key) {
-                    self.ready.insert(id);
-                }
+        }
+    }
+
+    /// Gives the permissions of `login` to a client's listens that no key stands behind.
+    pub fn set_login(&mut self, id: ListenerId, guard: &Guard, login: &Arc<Principal>) {
+        let Some(listener) = self.listeners.get_mut(&id) else {
+            return;
+        };
+        for listen in listener.listens.values_mut() {
+            if let Some(adopted) = listen.grant.with_login(guard, login) {
+                listen.grant = adopted;
             }
+        }
+        if listener.check_permissions(guard) {
+            self.ready.insert(id);
         }
     }
 

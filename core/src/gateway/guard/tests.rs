@@ -1,5 +1,7 @@
 //! Tests of the guard, and helpers for the tests of its neighbors.
 
+mod logins;
+
 use super::*;
 use crate::auth::{AccessKey, Pattern, Signer};
 use crate::cluster::link::Secret;

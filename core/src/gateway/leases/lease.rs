@@ -136,6 +136,19 @@ impl Lease {
         self.publication == Publication::Copy
     }
 
+    /// Lets the credentials of a heartbeat stand behind a lease without an owner. Returns true if it
+    /// has to be published again, for a grant with that login.
+    pub(super) fn adopt_login(&mut self, caller: &Caller) -> bool {
+        let login = caller.principal.as_ref().or(caller.login.as_deref());
+        let is_new = self.holder.principal.is_none()
+            && login.is_some()
+            && login != self.holder.login.as_deref();
+        if is_new {
+            self.holder.login = login.cloned().map(Arc::new);
+        }
+        is_new
+    }
+
     /// Restarts the timers for a request with this stamp.
     pub(super) fn renew(&mut self, now: Instant, stamp: u64) {
         self.stamp = stamp.max(self.stamp.saturating_add(1));

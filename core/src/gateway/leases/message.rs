@@ -83,18 +83,44 @@ pub enum OfferOutcome {
 impl LeaseMessage {
     /// The first link protocol that has these messages.
     pub const PROTOCOL: u8 = 3;
+    /// The first link protocol in which the caller's [login](Caller::login) may follow a message.
+    const LOGIN_PROTOCOL: u8 = 9;
     /// Their topic on a data link. They are sent as notices.
     pub const TOPIC: LinkTopic = LinkTopic(1);
 
-    /// Encodes the message for a link.
+    /// Encodes the message for a link with the current protocol.
     pub fn encode(&self) -> Vec<u8> {
-        let bytes = bincode::DefaultOptions::new().serialize(self);
+        self.encode_for(Self::LOGIN_PROTOCOL)
+    }
+
+    /// Encodes the message for a link with this protocol.
+    pub fn encode_for(&self, protocol: u8) -> Vec<u8> {
+        let login = match &self.content {
+            LeaseContent::Write(LeaseWrite { caller, .. })
+            | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) => caller.login.as_ref(),
+            _ => None,
+        };
+        let options = bincode::DefaultOptions::new();
+        let bytes = match login.filter(|_| protocol >= Self::LOGIN_PROTOCOL) {
+            Some(login) => options.serialize(&(self, login)),
+            None => options.serialize(self),
+        };
         bytes.expect("plain data without a size limit always serializes")
     }
 
     /// Decodes a message. Returns `None` if it is malformed.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        bincode::DefaultOptions::new().deserialize(bytes).ok()
+        let options = bincode::DefaultOptions::new();
+        if let Ok(message) = options.deserialize(bytes) {
+            return Some(message);
+        }
+        let (mut message, login): (Self, _) = options.deserialize(bytes).ok()?;
+        match &mut message.content {
+            LeaseContent::Write(LeaseWrite { caller, .. })
+            | LeaseContent::Offer(LeaseOffer { holder: caller, .. }) => caller.login = Some(login),
+            _ => return None,
+        }
+        Some(message)
     }
 
     /// The subject of a request, or `None` for a response.

@@ -237,6 +237,7 @@ impl LeaseTable {
                 it.publication == Publication::Confirmed
                     && it.terms.text == terms.text
                     && !it.awaits_repeat
+                    && it.holder.login == write.caller.login
             });
         // The other nodes are about to drop this lease, so its client must go there as with a heartbeat.
         let is_sent_on = now < self.sending_on_until && existing.is_some();
@@ -323,10 +324,11 @@ impl LeaseTable {
         let keys = self.resolve(write, in_any_cluster);
         for key in &keys {
             let cause = self.store.update(key, |lease| {
+                let has_new_login = lease.adopt_login(&write.caller);
                 let cause = if lease.terms.mark_healthy() || lease.is_overdue {
                     Some(Cause::HeartbeatResumed)
                 } else {
-                    lease.is_copy().then_some(Cause::Registered)
+                    (lease.is_copy() || has_new_login).then_some(Cause::Registered)
                 };
                 lease.renew(now, write.stamp);
                 lease.traffic = lease.traffic + write.request.traffic(&lease.terms);
@@ -478,10 +480,19 @@ impl LeaseTable {
     }
 
     /// As in Nacos, an address has one instance of a service, and a registration can move it to
-    /// another cluster.
+    /// another cluster. It also replaces what its user has registered before the key existed.
     fn end_other_clusters(&mut self, key: &Arc<LeaseKey>, out: &mut Effects) {
         let stamp = self.store.get(key).map_or(0, |it| it.stamp);
-        for other in self.store.find_in_any_cluster(LeaseKey::clone(key)) {
+        let mut others = self.store.find_in_any_cluster(LeaseKey::clone(key));
+        if key.client.owner.is_some() {
+            let mut keyless = LeaseKey::clone(key);
+            let owner = keyless.client.owner.take();
+            let user_of =
+                |key: &LeaseKey| Some(self.store.get(key)?.holder.login.as_ref()?.owner_tag());
+            let found = self.store.find_in_any_cluster(keyless).into_iter();
+            others.extend(found.filter(|it| user_of(it) == owner));
+        }
+        for other in others {
             let is_earlier = |it: &Lease| it.stamp <= stamp && !it.is_awaited;
             if other != *key && self.store.get(&other).is_some_and(is_earlier) {
                 self.ended.insert(&other, stamp);

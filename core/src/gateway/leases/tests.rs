@@ -434,3 +434,23 @@ fn a_truncated_message_is_malformed() {
     assert!(LeaseMessage::decode(&bytes).is_some());
     assert!((0..bytes.len()).all(|length| LeaseMessage::decode(&bytes[..length]).is_none()));
 }
+
+#[test]
+fn a_registration_with_a_key_replaces_the_lease_that_its_user_kept_without_one() {
+    let early = Caller {
+        login: caller(Some("a")).principal.map(Into::into),
+        ..caller(None)
+    };
+    for node in 1..=3 {
+        let mut cluster = TestCluster::new(3);
+        cluster.send(node, register(ADDRESS));
+        cluster.request(node, &early, beat(ADDRESS, LIGHT));
+        cluster.wait(1_000);
+
+        cluster.send_as(node, Some("b"), register(ADDRESS));
+        assert!(cluster.removals.is_empty());
+        cluster.send_as(node, Some("a"), register(ADDRESS));
+
+        assert_eq!(cluster.removals, [Cause::Replaced]);
+    }
+}

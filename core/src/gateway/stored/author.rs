@@ -1,6 +1,7 @@
 //! Who stored a value, and whether another caller may change it.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +16,9 @@ pub struct Author {
     /// Its key and that key's generation; `None` if it had no credentials.
     #[serde(rename = "key", skip_serializing_if = "Option::is_none")]
     pub principal: Option<Principal>,
+    /// See [`Caller::login`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub login: Option<Arc<Principal>>,
     /// Whether it may act on the registrations of others.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_operator: bool,
@@ -35,6 +39,7 @@ impl Author {
     /// Whether its key still allows it to publish the service.
     pub(super) fn may_publish(&self, guard: &Guard, service: &DataInfoId) -> bool {
         guard.allows(self.principal.as_ref(), Permission::Publish, service)
+            || guard.allows(self.login.as_deref(), Permission::Publish, service)
     }
 
     /// Whether other keys must leave its values alone: it has a key that still exists, or a
@@ -54,7 +59,10 @@ impl Author {
         service: &DataInfoId,
     ) -> Option<Grant> {
         let principal = author.and_then(|author| author.principal.clone());
-        let caller = Caller::new(principal, Self::ADDRESS, Protocol::NacosHttp);
+        let caller = Caller {
+            login: author.and_then(|author| author.login.clone()),
+            ..Caller::new(principal, Self::ADDRESS, Protocol::NacosHttp)
+        };
         match author {
             Some(_) => guard.authorize(&caller, Permission::Publish, service).ok(),
             None => Some(Guard::grant_unowned(&caller, service)),

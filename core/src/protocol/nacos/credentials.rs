@@ -5,10 +5,10 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// The token that a login returns while access control is off.
+/// The token that a login returns if it needs no key and cannot get a provisional token.
 pub const OPEN_TOKEN: &str = "no-rights-are-checked";
 
-/// The token that Nacos returns in that case.
+/// The token that Nacos returns while access control is off.
 const NACOS_OPEN_TOKEN: &str = "AUTH_DISABLED";
 
 /// What a request presents. Nothing of it has been verified.

@@ -25,7 +25,7 @@ pub(super) enum LostRegistration {
 impl LostRegistration {
     pub(super) fn is_allowed(&self, connect_id: ConnectId, revocation: &Revocation) -> bool {
         match self {
-            Self::Publisher(id, service) => revocation.change.after.allows_publisher(id, service),
+            Self::Publisher(id, service) => revocation.allows_publisher(connect_id, id, service),
             Self::Subscriber(service) => revocation.allows_subscriber(connect_id, service, false),
             Self::Configurator(value) => revocation.allows_subscriber(connect_id, value, true),
         }

@@ -174,8 +174,9 @@ pub(crate) async fn restore(
     // Values that this node has already are skipped.
     settings::require_current(node).await?;
     // The entries come last, after the keys that protect them.
-    let commands = commands(node, backup)?;
+    let mut commands = commands(node, backup)?;
     let effects = side_effects(&node.meta(), &commands, access.requires_keys);
+    keys::close_after_last_key(node, access, &mut commands);
     let puts = ConfigCommand::put_all(entries, true);
     let write = |put| ConfigWrite::new(put, call.author(Protocol::Admin.as_str()), node.wall_ms());
     let writes = puts.into_iter().map(write).collect();
@@ -199,9 +200,10 @@ fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool
                 ..
             } if AccessKey::is_key_id(data_info_id) => {
                 has_keys = true;
-                if AccessKey::from_stored(data_info_id, value).is_some_and(|it| it.lacks_hash()) {
-                    effects.push(format!("the backup lacks the password of key {}; set one with `rollcall access rotate-key`", data_info_id.data_id()));
-                }
+                let key = AccessKey::from_stored(data_info_id, value);
+                effects.extend(
+                    key.and_then(|it| password_warning(state, data_info_id.data_id(), &it)),
+                );
             }
             MetaCommand::Put {
                 data_info_id,
@@ -237,6 +239,19 @@ fn side_effects(state: &MetaState, commands: &[MetaCommand], requires_keys: bool
         );
     }
     effects
+}
+
+/// What an operator must know about the password of a restored key.
+fn password_warning(state: &MetaState, name: &str, key: &AccessKey) -> Option<String> {
+    if key.lacks_hash() {
+        return Some(format!(
+            "the backup lacks the password of key {name}; set one with `rollcall access rotate-key`"
+        ));
+    }
+    let existing = AccessKey::find(state, name)?;
+    (existing.password_hash != key.password_hash && key.has_secret(existing.born_ms, 0)).then(|| {
+        format!("key {name} may have another password in the backup; its clients keep their registrations and tokens")
+    })
 }
 
 /// The commands that bring the node's settings in line with `backup`.

@@ -11,7 +11,7 @@ use rollcall_base::http::reply;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::runtime::near_matches;
 use rollcall_core::auth::{
-    ANONYMOUS, AccessKey, AdminRole, ImportState, PASSWORD_PROTOCOL, Permission,
+    ANONYMOUS, AccessKey, AdminRole, ImportState, PASSWORD_PROTOCOL, Pattern, Permission,
 };
 use rollcall_core::limits;
 use rollcall_core::meta::MetaCommand;
@@ -143,7 +143,11 @@ async fn store(
     if let Some(why) = obstacle(node, call, access, name, &key).await? {
         return Ok(reply::refused(&why));
     }
-    if AccessKey::find(&node.meta(), name).is_some_and(|it| it != key) {
+    let existing = AccessKey::find(&node.meta(), name);
+    if let Some(root) = &access.root_secret {
+        key.identify_password(root, existing.as_ref(), node.wall_ms());
+    }
+    if existing.is_some_and(|it| it != key) {
         key.imported = key.imported.and(Some(ImportState::Changed));
     }
     let mut data = describe(name, &key, node.wall_ms());
@@ -154,22 +158,70 @@ async fn store(
     openness::apply_with_effects(node, access, commands, Some(data), warnings, Vec::new()).await
 }
 
-/// What to store for a value of a backup. A key keeps the hashes that the backup's author could not read.
+/// What to store for a value of a backup. See [`AccessKey::restored_over`].
 pub(super) fn restored_value(
     node: &dyn AdminNode,
     id: &DataInfoId,
     value: String,
 ) -> Result<String, ApiError> {
-    let Some(mut key) = AccessKey::from_stored(id, &value).filter(|it| !it.is_plain()) else {
+    let Some(key) = AccessKey::from_stored(id, &value) else {
         return Ok(value);
     };
-    if let Some(why) = older_node(node) {
+    if !key.is_plain()
+        && let Some(why) = older_node(node)
+    {
         return Err(ApiError::Invalid { why });
     }
-    if let Some(existing) = AccessKey::find(&node.meta(), id.data_id()) {
-        key.fill_hashes(&existing);
+    let existing = AccessKey::find(&node.meta(), id.data_id());
+    let merged = existing.map(|it| key.clone().restored_over(&it, node.wall_ms()));
+    Ok(merged
+        .filter(|it| *it != key)
+        .map_or(value, |it| it.value().to_string()))
+}
+
+/// Keeps an open registry open until a restore has stored all its keys. They are committed one by one,
+/// so the first would lock out the clients of the others. This also completes an interrupted restore.
+pub(super) fn close_after_last_key(
+    node: &dyn AdminNode,
+    access: &AccessPolicy,
+    commands: &mut Vec<MetaCommand>,
+) {
+    let everything = || vec![Pattern::from("*")];
+    // No key of an operator has this creation time.
+    let open = AccessKey::new(everything(), everything(), AdminRole::Nothing, 0)
+        .with_config(everything(), everything());
+    let data_info_id = AccessKey::id(ANONYMOUS);
+    let is_key = |it: &MetaCommand| matches!(it, MetaCommand::Put { data_info_id, .. } if AccessKey::is_key_id(data_info_id));
+    let must_open = !access.requires_keys
+        && !AccessKey::any_exists(&node.meta())
+        && commands.iter().filter(|it| is_key(it)).count() > 1;
+    if !must_open && AccessKey::find(&node.meta(), ANONYMOUS).as_ref() != Some(&open) {
+        return;
     }
-    Ok(key.value().to_string())
+    let first_version = meta::next_version(node, &data_info_id);
+    let put = |version, value| MetaCommand::Put {
+        data_info_id: data_info_id.clone(),
+        version,
+        value,
+    };
+    let mut keys = Vec::from_iter(must_open.then(|| put(first_version, open.value())));
+    let version = first_version.saturating_add(1);
+    let mut last = MetaCommand::Remove {
+        data_info_id: data_info_id.clone(),
+        version,
+    };
+    for command in commands.extract_if(.., |it| is_key(it)) {
+        match command {
+            MetaCommand::Put {
+                data_info_id: id,
+                value,
+                ..
+            } if id == data_info_id => last = put(version, value),
+            other => keys.push(other),
+        }
+    }
+    keys.push(last);
+    commands.splice(..0, keys);
 }
 
 /// `/api/access/add?name=&publish=&subscribe=&readConfig=&writeConfig=&may=&anyway=`: adds a key, or
@@ -191,7 +243,7 @@ async fn add(
     // The checks and the warnings depend on all keys.
     settings::require_current(node).await?;
     let current = AccessKey::find(&node.meta(), name).filter(|it| !it.lacks_hash());
-    let hash = input::password_hash(call, current.and_then(|it| it.password_hash)).await?;
+    let hash = input::password_hash(call, access, current.and_then(|it| it.password_hash)).await?;
     let (existing, now_ms) = (AccessKey::find(&node.meta(), name), node.wall_ms());
     let mut warnings = Vec::new();
     let [publish, subscribe, read, write] = [
@@ -228,7 +280,7 @@ async fn rotate(
     access: &AccessPolicy,
 ) -> Result<HttpResponse, ApiError> {
     let name = input::name(call)?;
-    let hash = input::password_hash(call, None).await?;
+    let hash = input::password_hash(call, access, None).await?;
     settings::require_current(node).await?;
     let (existing, now_ms) = (AccessKey::find(&node.meta(), name), node.wall_ms());
     let Some(mut key) = existing else {

@@ -100,11 +100,6 @@ impl Restrictions {
                     "the secret of key {name} has changed, so clients with the previous secret are refused"
                 ));
             }
-            if key.generation() != earlier.generation() && &**name != ANONYMOUS {
-                warnings.push(format!(
-                    "key {name} was replaced, which ended its registrations: restart its clients"
-                ));
-            }
             let losses = gains(earlier, Some(key), false).into_iter();
             warnings.extend(losses.map(|loss| match loss {
                 Gain::Services(what) => {
@@ -338,7 +333,6 @@ mod tests {
             keys(&[("a", "x"), ("b", "z")]).losses(&before),
             [
                 "the secret of key a has changed, so clients with the previous secret are refused",
-                "key a was replaced, which ended its registrations: restart its clients",
                 "access is narrowed: key a had the permission to publish y",
                 "access is narrowed: key a lost the admin role read",
             ]

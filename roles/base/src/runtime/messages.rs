@@ -308,6 +308,19 @@ pub enum ToControl {
     ForwardedResponse(Ticket, Vec<u8>),
     /// Remove an override that has ended.
     EndOverride(Box<Ending>),
+    /// Record in a key that provisional logins belong to it.
+    LinkLogin(Box<LoginLink>),
     /// The core has no client connections left.
     Drained,
+}
+
+/// The finding that the password of provisional logins is a secret of a key.
+#[derive(Debug)]
+pub struct LoginLink {
+    /// The key's name.
+    pub name: String,
+    /// The time of that secret.
+    pub born_ms: u64,
+    /// The id of the password.
+    pub password_id: u64,
 }

@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rollcall_core::auth::{PasswordClaim, PasswordMatch};
+use rollcall_core::auth::{PasswordClaim, PasswordHash, PasswordMatch};
 use rollcall_core::gateway::{
     Attempt, ConnectionIdentity, Credential, EstablishedKeys, Guard, Principal, Protocol, Refusal,
     RefusalKind, RefusalLimiter, Throttle, Verdict,
 };
+use rollcall_core::limits;
 use rollcall_core::protocol::nacos::credentials::is_nacos_token;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::Preparation;
@@ -85,13 +86,48 @@ impl NodeGuard {
         address: IpAddr,
         held_bytes: usize,
     ) -> Option<Preparation> {
-        let unknown = claims.into_iter().filter(|claim| {
-            self.delay(address, claim).is_zero()
-                && matches!(self.passwords.find(claim), PasswordMatch::Unknown(_))
-        });
-        let jobs = unknown.filter_map(|claim| self.passwords.submit(claim, address, held_bytes));
-        let jobs: Vec<_> = jobs.collect();
-        (!jobs.is_empty()).then(|| passwords::wait_for(jobs))
+        let (mut jobs, mut timeout) = (Vec::new(), limits::PROVISIONAL_WAIT_MAX);
+        for claim in claims {
+            let is_unknown = if claim.salt.is_some() {
+                lock(&self.passwords.cache)
+                    .provisional_hash(&claim)
+                    .is_none()
+            } else {
+                timeout = limits::PASSWORD_WAIT_MAX;
+                matches!(self.passwords.find(&claim), PasswordMatch::Unknown(_))
+            };
+            if is_unknown && self.delay(address, &claim).is_zero() {
+                jobs.extend(self.passwords.submit(claim, address, held_bytes));
+            }
+        }
+        (!jobs.is_empty()).then(|| passwords::wait_for(jobs, timeout))
+    }
+
+    /// The key that a token or a password would stand for, if that key does not exist. An address that
+    /// has tried many passwords gets none.
+    pub fn provisional_login(
+        &self,
+        guard: &Guard,
+        address: IpAddr,
+        credential: Credential<'_>,
+        now_ms: u64,
+    ) -> Option<Principal> {
+        let keys = guard.keys();
+        match credential {
+            Credential::Token(token) => guard.provisional_login(token, now_ms),
+            Credential::Password(name, given) if keys.is_provisional(name) => {
+                let claim = keys.provisional_claim(name, given);
+                let claim = claim.filter(|it| self.delay(address, it).is_zero())?;
+                let hash = lock(&self.passwords.cache).provisional_hash(&claim)?;
+                Some(Principal::key(name, keys.password_id(&hash)?))
+            }
+            _ => None,
+        }
+    }
+
+    /// The hash of a provisional login that this node has seen, with a rate limit.
+    pub fn hash_to_link(&self, claim: &PasswordClaim) -> Option<PasswordHash> {
+        lock(&self.passwords.cache).hash_to_link(claim, Clock::monotonic())
     }
 
     /// Returns the time of the secret that a chosen password stands for, or `None` if it is wrong.
@@ -127,6 +163,8 @@ impl NodeGuard {
             Credential::Token(token) if is_nacos_token(token) => {
                 Some(Ok(nacos_tokens::verify(guard.keys(), token, now_ms)))
             }
+            // There is no secret to guess.
+            Credential::Password(name, _) if guard.keys().is_provisional(name) => Some(Ok(None)),
             Credential::Password(name, given) => {
                 let claim = guard.keys().password_claim(name, given, now_ms)?;
                 let checked = self.check_password(&claim, address).map_err(Refusal::from);

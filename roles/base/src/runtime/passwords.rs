@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
 
 use rollcall_core::auth::{
     PasswordCache, PasswordClaim, PasswordHash, PasswordJob, PasswordMatch, PasswordQueue,
@@ -14,7 +15,6 @@ use rollcall_core::gateway::Attempt;
 use rollcall_core::limits;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
-use rollcall_io::host::random_bytes;
 use rollcall_io::http::Preparation;
 
 use super::node_guard::lock;
@@ -22,9 +22,9 @@ use super::node_guard::lock;
 /// Set when a job is done.
 pub(super) type JobSignal = Arc<AtomicBool>;
 
-/// Hashes a password with a random salt. It is slow.
-pub fn hash_password(password: &str) -> Option<PasswordHash> {
-    let parts = bcrypt::hash_with_salt(password, limits::PASSWORD_COST, random_bytes()).ok()?;
+/// Hashes a password. It is slow.
+pub fn hash_password(password: &[u8], salt: [u8; 16]) -> Option<PasswordHash> {
+    let parts = bcrypt::hash_with_salt(password, limits::PASSWORD_COST, salt).ok()?;
     PasswordHash::parse(&parts.to_string())
 }
 
@@ -36,7 +36,7 @@ pub fn matches_hash(password: &[u8], hash: &PasswordHash) -> bool {
 /// The state that the password thread shares with the cores.
 #[derive(Debug, Default)]
 pub(super) struct PasswordChecker {
-    cache: Mutex<PasswordCache>,
+    pub(super) cache: Mutex<PasswordCache>,
     queue: Mutex<PasswordQueue<JobSignal>>,
     has_jobs: Condvar,
 }
@@ -66,6 +66,14 @@ impl PasswordChecker {
                 signal,
                 ..
             } = self.next_job();
+            // A provisional password matches nothing, so it counts as a guess below. That limits the
+            // tokens that a client can collect for a later key.
+            if let Some(hash) = claim
+                .salt
+                .and_then(|salt| hash_password(claim.password(), salt))
+            {
+                lock(&self.cache).insert_provisional(&claim, hash);
+            }
             while let PasswordMatch::Unknown(hash) = self.find(&claim) {
                 let is_right = matches_hash(claim.password(), &hash);
                 lock(&self.cache).insert(&claim, hash, is_right);
@@ -93,8 +101,8 @@ impl PasswordChecker {
 }
 
 /// Ends when the jobs are done or the time is up. It polls, so a request that is dropped leaves nothing behind.
-pub(super) fn wait_for(jobs: Vec<JobSignal>) -> Preparation {
-    let until = Clock::monotonic() + limits::PASSWORD_WAIT_MAX;
+pub(super) fn wait_for(jobs: Vec<JobSignal>, timeout: Duration) -> Preparation {
+    let until = Clock::monotonic() + timeout;
     Box::pin(async move {
         while !jobs.iter().all(|it| it.load(Ordering::Acquire)) && Clock::monotonic() < until {
             rt::sleep(limits::PASSWORD_POLL_INTERVAL).await;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use rollcall_base::http::access::{bearer, is_operator_certificate};
 use rollcall_base::http::browser::may_be_from_page;
-use rollcall_core::auth::AdminRole;
-use rollcall_core::gateway::{Caller, Credential, Principal, Protocol, Refusal, RefusalKind};
+use rollcall_core::auth::{AccessKeys, AdminRole, PasswordClaim};
+use rollcall_core::gateway::{Caller, Credential, Principal, Protocol, Refusal};
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::Form;
-use rollcall_core::protocol::nacos::credentials::{OPEN_TOKEN, PresentedCredentials};
+use rollcall_core::protocol::nacos::credentials::PresentedCredentials;
 use rollcall_io::clock::Clock;
 use rollcall_io::http::{Preparation, RequestHead};
 use rollcall_io::tls::PeerCertificate;
@@ -30,11 +30,7 @@ impl Gateway {
             self.guard.borrow(),
             form.value("username").unwrap_or_default(),
         );
-        let claim = || {
-            guard
-                .keys()
-                .password_claim(name, raw.trim_ascii(), Clock::now().wall_ms)
-        };
+        let claim = || claim_of(guard.keys(), name, raw.trim_ascii());
         if trimmed != Some(raw) && claim().is_some() {
             Some(raw)
         } else {
@@ -60,9 +56,11 @@ impl Gateway {
         peer: SocketAddr,
         form: &Form,
     ) -> Option<Preparation> {
-        let presented = self
-            .has_passwords()
-            .then(|| self.http_credentials(head, form))?;
+        let has_password = form.raw("password").is_some()
+            || head.headers.contains_key("password")
+            || head.headers.contains_key(hyper::header::AUTHORIZATION);
+        let presented =
+            (has_password || self.has_passwords()).then(|| self.http_credentials(head, form))?;
         let pair = presented
             .password
             .as_ref()
@@ -74,9 +72,8 @@ impl Gateway {
         let pairs = pair
             .into_iter()
             .chain(bearer.and_then(|it| it.split_once(':')));
-        let (guard, now_ms) = (self.guard.borrow(), Clock::now().wall_ms);
-        let claims =
-            pairs.filter_map(|(name, given)| guard.keys().password_claim(name, given, now_ms));
+        let guard = self.guard.borrow();
+        let claims = pairs.filter_map(|(name, given)| claim_of(guard.keys(), name, given));
         self.node_guard().prepare_passwords(claims, peer.ip(), 0)
     }
 
@@ -92,9 +89,7 @@ impl Gateway {
         if guard.is_authenticated_as(identity.principal(), Credential::Password(name, given)) {
             return None;
         }
-        let claim = guard
-            .keys()
-            .password_claim(name, given, Clock::now().wall_ms);
+        let claim = claim_of(guard.keys(), name, given);
         // The task of a small call takes more memory than its message.
         let held_bytes = bytes.max(limits::NACOS_EARLY_CALL_BYTES_MAX);
         self.node_guard()
@@ -122,8 +117,9 @@ impl Gateway {
             given.filter(|&it| presented.bearer.as_deref() == Some(it) || self.access.is_token(it));
         let key = given.filter(|it| !self.access.is_token(it));
         let key = key.and_then(|it| it.split_once(':'));
+        let of_bearer = key.map(|(name, secret)| Credential::Password(name, secret));
         let key = key.filter(|(name, _)| guard.keys().find(name).is_some());
-        let of_key = key.map(|(name, secret)| Credential::Password(name, secret));
+        let of_key = key.and(of_bearer);
         let credentials = login_credentials(&presented).chain(of_key);
         for credential in credentials.filter(|_| !guard.is_open()) {
             let principal = self.authenticate(peer, credential)?;
@@ -142,10 +138,23 @@ impl Gateway {
                 || guard.is_open() && self.access.is_trusted(&head.headers, peer));
         let is_operator = has_token.map_err(Refusal::throttled)? || is_trusted;
         let principal = certificate.map(|it| Principal::certificate(&it.name));
-        Ok(caller(principal, is_operator))
+        let login = login_credentials(&presented)
+            .chain(of_bearer)
+            .find_map(|credential| {
+                self.node_guard().provisional_login(
+                    &guard,
+                    peer.ip(),
+                    credential,
+                    Clock::now().wall_ms,
+                )
+            });
+        Ok(Caller {
+            login: login.map(Arc::new),
+            ..caller(principal, is_operator)
+        })
     }
 
-    fn authenticate(
+    pub(super) fn authenticate(
         &self,
         peer: SocketAddr,
         credential: Credential<'_>,
@@ -153,29 +162,6 @@ impl Gateway {
         let established = &mut self.established.borrow_mut();
         self.node_guard()
             .authenticate(&self.guard.borrow(), established, peer.ip(), credential)
-    }
-
-    /// Exchanges the name and the secret or password of a key for a token that expires.
-    pub(crate) fn log_in(
-        &self,
-        peer: SocketAddr,
-        name: &str,
-        password: &str,
-    ) -> Result<String, Refusal> {
-        let guard = self.guard.borrow();
-        if guard.is_open() {
-            return Ok(OPEN_TOKEN.to_owned());
-        }
-        let (keys, now_ms) = (guard.keys(), Clock::now().wall_ms);
-        let token = if let Some(claim) = keys.password_claim(name, password, now_ms) {
-            let secret = self.node_guard().check_password(&claim, peer.ip())?;
-            secret.and_then(|born_ms| keys.issue_token(name, born_ms, now_ms))
-        } else {
-            let principal = self.authenticate(peer, Credential::Password(name, password))?;
-            principal.and_then(|_| keys.log_in(name, password, now_ms))
-        };
-        let wrong = "unknown user or wrong password; use an access key name as the user and its secret as the password";
-        token.ok_or_else(|| Refusal::new(RefusalKind::Denied, wrong))
     }
 
     /// Records the certificate of a gRPC connection.
@@ -195,6 +181,7 @@ impl Gateway {
     ) -> Caller {
         let (guard, peer) = (self.guard.borrow(), connection.peer);
         let mut identity = connection.identity.borrow_mut();
+        let owner = identity.owner();
         for credential in login_credentials(presented).filter(|_| !guard.is_open()) {
             if !guard.is_authenticated_as(identity.principal(), credential) {
                 let node_guard = self.node_guard();
@@ -214,6 +201,7 @@ impl Gateway {
             }
         }
         let principal = identity.principal();
+        let login = self.track_login(connection, presented, principal, identity.owner() != owner);
         let is_trusted = || match connection.is_forwarded.get() {
             true => self.access.is_open,
             false => self.access.is_trusted(&hyper::HeaderMap::new(), peer),
@@ -222,6 +210,7 @@ impl Gateway {
             || guard.admin_role(principal) >= AdminRole::Operate
             || guard.is_open() && is_trusted();
         Caller {
+            login,
             is_operator,
             ..Caller::new(principal.cloned(), peer, Protocol::NacosGrpc)
         }
@@ -229,9 +218,20 @@ impl Gateway {
 }
 
 /// The token and then the password, as far as a request has them.
-fn login_credentials(presented: &PresentedCredentials) -> impl Iterator<Item = Credential<'_>> {
+pub(super) fn login_credentials(
+    presented: &PresentedCredentials,
+) -> impl Iterator<Item = Credential<'_>> {
     let token = presented.token.as_deref().map(Credential::Token);
     let password = presented.password.as_ref();
     let password = password.map(|(name, secret)| Credential::Password(name, secret));
     token.into_iter().chain(password)
+}
+
+/// The bcrypt work that a password needs, if any.
+fn claim_of(keys: &AccessKeys, name: &str, given: &str) -> Option<PasswordClaim> {
+    if keys.is_provisional(name) {
+        keys.provisional_claim(name, given)
+    } else {
+        keys.password_claim(name, given, Clock::now().wall_ms)
+    }
 }

@@ -18,6 +18,7 @@ use rollcall_core::query::ClientInfo;
 use rollcall_io::grpc::GrpcSendQueue;
 use rollcall_io::net::{AppPermit, CloseReason, SocketEndedBy};
 
+use super::logins::ConnectionLogin;
 use super::{Gateway, Outlet};
 
 /// A Nacos gRPC client.
@@ -31,6 +32,7 @@ pub struct GrpcClient {
     pub(crate) outbox: Rc<GrpcSendQueue>,
     /// The keys and the certificate that it has authenticated with.
     pub(super) identity: RefCell<ConnectionIdentity>,
+    pub(super) login: RefCell<ConnectionLogin>,
     pub(super) has_operator_certificate: Cell<bool>,
     /// The version and labels that it has announced.
     pub(crate) client_info: RefCell<ClientInfo>,
@@ -141,6 +143,7 @@ impl Gateway {
                 is_forwarded: Cell::default(),
                 outbox,
                 identity: RefCell::default(),
+                login: RefCell::default(),
                 has_operator_certificate: Cell::default(),
                 client_info: RefCell::default(),
                 sdk: Cell::default(),

@@ -15,6 +15,7 @@ impl Gateway {
         let after = self.guard.borrow().reloaded(settings)?;
         let before = self.guard.replace(after.clone());
         self.keys_version.update(|version| version + 1);
+        self.review_logins(&after);
         self.update(|table| table.set_guard(after.clone()));
         self.revoke_config_listeners();
         Some(KeyChange { before, after })

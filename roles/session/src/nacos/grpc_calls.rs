@@ -94,7 +94,7 @@ impl Nacos {
                 operation,
                 is_batch,
             } => {
-                let grant = self.authorize(&caller, Permission::Publish, &service);
+                let grant = self.authorize_registration(id, &caller, Permission::Publish, &service);
                 let checked = self.check_registration(&service, &instances, !is_batch);
                 let grant = grant.and_then(|grant| checked.map(|()| grant));
                 let kind = ResponseKind::Published {
@@ -224,7 +224,8 @@ impl Nacos {
         clusters: &str,
         subscribes: bool,
     ) {
-        let grant = self.authorize(caller, Permission::Subscribe, service);
+        let grant =
+            self.authorize_registration(stream.client.id(), caller, Permission::Subscribe, service);
         let (id, filter) = (
             stream.client.id(),
             self.instance_filter(clusters, false, false),

@@ -20,9 +20,6 @@ use super::versions::{self, ApiVersion, NacosHttpResult};
 
 use NamingOperation::{Get, List, LogIn, RemoveMetadata, SetHealth, SetMetadata, Statuses, Write};
 
-/// The token lifetime reported to clients, in seconds.
-const TOKEN_TTL_S: u32 = 18_000;
-
 /// What a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NamingOperation {
@@ -177,10 +174,10 @@ impl Nacos {
     fn log_in(&self, request: &RoutedRequest<'_>) -> Result<HttpResponse, Refusal> {
         let name = request.form.value("username").unwrap_or_default();
         let password = self.gateway.form_password(request.form).unwrap_or_default();
-        let token = self.gateway.log_in(request.caller.peer, name, password)?;
+        let (token, lifetime) = self.gateway.log_in(request.caller.peer, name, password)?;
         let mut response = reply::json(&json!({
             "accessToken": token,
-            "tokenTtl": TOKEN_TTL_S,
+            "tokenTtl": lifetime.as_secs(),
             "globalAdmin": false,
             "username": name,
         }));

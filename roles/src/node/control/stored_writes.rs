@@ -24,6 +24,7 @@ impl Control {
         let write = StoredWrite {
             author: Author {
                 principal: request.caller.principal.clone(),
+                login: request.caller.login.clone(),
                 is_operator: request.caller.is_operator,
                 local_to: request.is_local.then(|| self.node_id()),
             },

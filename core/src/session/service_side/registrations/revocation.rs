@@ -24,7 +24,7 @@ impl SessionRegistrations {
         for connect_id in affected {
             let claims = self.ledger.claims_of(connect_id);
             let ended =
-                claims.filter(|(id, service)| revocation.change.ends_publisher(id, service));
+                claims.filter(|(id, service)| revocation.ends_publisher(connect_id, id, service));
             let publishers: Vec<_> = ended.cloned().collect();
             for (id, service) in publishers.iter().cloned() {
                 self.ledger.unindex_claim(connect_id, &service, &id);

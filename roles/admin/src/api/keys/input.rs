@@ -1,9 +1,10 @@
 //! Reads the names, secrets and times of requests that change keys. No error quotes a secret.
 
+use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::reply::ApiError;
 use rollcall_base::runtime::passwords::{hash_password, matches_hash};
-use rollcall_core::auth::PasswordHash;
+use rollcall_core::auth::{PasswordHash, password_salt};
 use rollcall_core::limits;
 use rollcall_io::executor::rt;
 use serde_json::Value;
@@ -77,6 +78,7 @@ pub(super) fn secret(call: &ApiCall, field: &'static str) -> Result<Option<Strin
 /// The hash of the request's password. It is `current` if that matches.
 pub(super) async fn password_hash(
     call: &ApiCall,
+    access: &AccessPolicy,
     current: Option<PasswordHash>,
 ) -> Result<Option<PasswordHash>, ApiError> {
     let Some(password) = secret(call, "password")? else {
@@ -89,9 +91,14 @@ pub(super) async fn password_hash(
             format!("must be one line of 1 to {limit} bytes"),
         ));
     }
+    // No key can be stored without a root secret.
+    let Some(root) = &access.root_secret else {
+        return Ok(None);
+    };
+    let salt = password_salt(root, name(call)?);
     let hashed = rt::on_thread(move || {
         let current = current.filter(|it| matches_hash(password.as_bytes(), it));
-        current.or_else(|| hash_password(&password))
+        current.or_else(|| hash_password(password.as_bytes(), salt))
     });
     hashed
         .await

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::iter;
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_core::gateway::config::{ConfigListeners, ListenKey, ListenRequest, ListenerId};
-use rollcall_core::gateway::{Caller, Refusal, answers};
+use rollcall_core::gateway::{Caller, Guard, Principal, Refusal, answers};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::config::ConfigKey;
 use rollcall_core::model::listeners::ListenerList;
@@ -299,6 +300,15 @@ impl Gateway {
     /// Applies a change of the access keys to the listeners.
     pub(in crate::gateway) fn revoke_config_listeners(&self) {
         self.update_listeners(|table| table.on_keys_changed(&self.guard.borrow()));
+    }
+
+    pub(in crate::gateway) fn set_config_login(
+        &self,
+        id: ConnectId,
+        guard: &Guard,
+        login: &Arc<Principal>,
+    ) {
+        self.update_listeners(|table| table.set_login(ListenerId::Stream(id), guard, login));
     }
 
     /// This core's listeners of an entry.
