@@ -26,7 +26,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::cluster::link::PeerProtocols;
-use crate::cluster::link::PeerProtocols;
 use crate::cluster::peer_message::RetainedPuts;
 use crate::cluster::slots::SlotTable;
 use crate::data::Data;
