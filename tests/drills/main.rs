@@ -1,4 +1,6 @@
 //! The `drills` tier: long tests that are not part of the gate. Run it as root with `.ci/run drills`.
 #![forbid(unsafe_code)]
 
+mod fleet;
 mod persistent;
+mod sdks;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Child, ChildStdin, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -74,8 +75,8 @@ pub struct SimClient {
     next_id: u64,
     /// The number of publishes by each publisher, which is the version of its registration.
     publications: BTreeMap<String, i64>,
-    /// Where the library keeps its caches, so that it finds none from another process.
-    _home: TempDir,
+    /// The temporary home, if any, in which the library finds no cache of another process.
+    _home: Option<TempDir>,
 }
 
 impl SimClient {
@@ -89,14 +90,28 @@ impl SimClient {
         kind: ClientKind,
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Self {
+        let home = tempfile::tempdir().expect("a temporary folder");
+        let errors = match std::env::var_os("ROLLCALL_TEST_CLIENT_LOG") {
+            Some(_) => Stdio::inherit(),
+            None => Stdio::null(),
+        };
+        let mut client = Self::start_in(kind, variables, home.path(), errors);
+        client._home = Some(home);
+        client
+    }
+
+    /// Starts a driver that keeps its caches and log files in `home`, and writes its standard error to `errors`.
+    pub fn start_in(
+        kind: ClientKind,
+        variables: impl IntoIterator<Item = (String, String)>,
+        home: &Path,
+        errors: Stdio,
+    ) -> Self {
         crate::cpu::claim();
         let mut command = kind.command();
-        let home = tempfile::tempdir().expect("a temporary folder");
-        command.envs(variables).env("DRIVER_HOME", home.path());
+        command.envs(variables).env("DRIVER_HOME", home);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        if std::env::var_os("ROLLCALL_TEST_CLIENT_LOG").is_none() {
-            command.stderr(Stdio::null());
-        }
+        command.stderr(errors);
         let mut process = command.spawn().expect("the driver starts");
         let commands = process.stdin.take();
         let events =
@@ -109,7 +124,7 @@ impl SimClient {
             unread: VecDeque::new(),
             next_id: 0,
             publications: BTreeMap::new(),
-            _home: home,
+            _home: None,
         };
         client.wait_for_event("its start", |event| event.event == "ready");
         client
@@ -290,6 +305,13 @@ impl SimClient {
             event.event == "config" && event.name == name && event.value == wanted
         };
         self.next_event(time, is_match).is_ok()
+    }
+
+    /// Takes the values that a configurator's observer has received so far.
+    pub fn received_configs(&mut self, name: &str) -> Vec<Option<Text>> {
+        self.unread.extend(self.events.try_iter());
+        let events = self.take_unread("config", name).into_iter();
+        events.map(|event| event.value).collect()
     }
 
     /// Reads a configuration entry from a Nacos server. The error is the library's.

@@ -245,7 +245,8 @@ fn has_link(from: &Rollcall, to: &Rollcall) -> bool {
     links.any(|link| link["direction"] == "out" && link["peer"]["name"] == to.options.name())
 }
 
-fn concurrently<T: Send, R: Send>(
+/// Calls `start` for each item on a thread of its own, and returns the results in order.
+pub fn concurrently<T: Send, R: Send>(
     items: impl IntoIterator<Item = T>,
     start: impl Fn(T) -> R + Sync,
 ) -> Vec<R> {
@@ -255,6 +256,8 @@ fn concurrently<T: Send, R: Send>(
             .map(|item| scope.spawn(|| start(item)))
             .collect();
         let started = starting.into_iter().map(|node| node.join());
-        started.map(|node| node.expect("the node starts")).collect()
+        started
+            .map(|node| node.expect("no thread panics"))
+            .collect()
     })
 }

@@ -22,6 +22,8 @@ pub enum ClientKind {
     Dubbo,
     /// Spring Cloud Alibaba, with its Nacos starters for discovery and configuration.
     Spring,
+    /// Spring Cloud Gateway with the discovery locator. Only drills use it.
+    Gateway,
     /// `com.alibaba.nacos:nacos-client` of this version.
     Nacos(&'static str),
     /// The latest Nacos Java client, configured to use gRPC on the HTTP port.
@@ -32,8 +34,16 @@ pub enum ClientKind {
     NacosPython,
     /// `nacos-sdk-python` 2.0.11, which polls over HTTP.
     NacosPythonHttp,
-    /// `nacos-sdk-go`.
+    /// The gRPC client of `nacos-sdk-python` 2.0.11.
+    NacosPython2,
+    /// `nacos-sdk-go` 2.3.2.
     NacosGo,
+    /// `nacos-sdk-go` 1.1.6, which uses HTTP. Only drills use it.
+    NacosGo1,
+    /// `nacos-sdk-go` 2.2.5. Only drills use it.
+    NacosGo225,
+    /// `nacos-sdk-go` 2.3.5. Only drills use it.
+    NacosGo235,
     /// `nacos-sdk`, for Rust.
     NacosRust,
     /// `nacos-sdk` for Rust, built with TLS support.
@@ -89,10 +99,7 @@ pub const ONE_OF_EACH: [ClientKind; 3] = [
 impl ClientKind {
     /// Whether this is a Nacos client.
     pub fn is_nacos(self) -> bool {
-        matches!(
-            self,
-            Self::Dubbo | Self::Spring | Self::NacosOnePort | Self::NacosRustTls
-        ) || EVERY_NACOS_CLIENT.contains(&self)
+        !matches!(self, Self::Java(_) | Self::Rpc | Self::Node)
     }
 
     /// The command that runs its driver, which is built first if necessary.
@@ -102,6 +109,7 @@ impl ClientKind {
             Self::Rpc => java("rpc-5.13.2", "rollcall.RpcDriver"),
             Self::Dubbo => java("dubbo-3.3.7", "rollcall.DubboDriver"),
             Self::Spring => java("spring-2023.0.3", "rollcall.SpringDriver"),
+            Self::Gateway => gateway(),
             Self::Nacos(version @ "1.4.8") => {
                 java(&format!("nacos-{version}"), "rollcall.NacosDriver")
             }
@@ -113,13 +121,12 @@ impl ClientKind {
             }
             Self::NacosNode => node("nacos.js"),
             Self::NacosPython => python("grpc_driver.py"),
-            Self::NacosPythonHttp => {
-                let mut command = python("http_driver.py");
-                // Put the older SDK ahead of the one in the virtual environment.
-                command.env("PYTHONPATH", PYTHON_HTTP);
-                command
-            }
+            Self::NacosPythonHttp => older_python("http_driver.py"),
+            Self::NacosPython2 => older_python("grpc_driver.py"),
             Self::NacosGo => program(&NACOS_GO),
+            Self::NacosGo1 => program(&NACOS_GO_1),
+            Self::NacosGo225 => program(&NACOS_GO_2_2_5),
+            Self::NacosGo235 => program(&NACOS_GO_2_3_5),
             Self::NacosRust => program(&NACOS_RUST),
             Self::NacosRustTls => program(&NACOS_RUST_TLS),
             Self::Node => node("driver.js"),
@@ -129,13 +136,18 @@ impl ClientKind {
 
 fn java(module: &str, program: &str) -> Command {
     static BUILT: OnceLock<()> = OnceLock::new();
-    BUILT.get_or_init(|| {
-        require("the Java clients", &["java", "javac", "mvn"]);
-        let driver = JAVA_MODULES.map(|module| format!("{module}/target/classes"));
-        let mut sources = vec!["pom.xml".to_owned(), "src".to_owned()];
-        sources.extend(JAVA_MODULES.map(str::to_owned));
-        build(&clients().join("java"), &driver, &sources, build_java);
-    });
+    BUILT.get_or_init(|| build_java(".", &JAVA_MODULES));
+    java_command(module, program)
+}
+
+fn gateway() -> Command {
+    const MODULE: &str = "gateway-2023.0.3";
+    static BUILT: OnceLock<()> = OnceLock::new();
+    BUILT.get_or_init(|| build_java(MODULE, &[MODULE]));
+    java_command(MODULE, "rollcall.GatewayDriver")
+}
+
+fn java_command(module: &str, program: &str) -> Command {
     let target = clients().join(format!("java/{module}/target"));
     let mut command = Command::new("java");
     // Many drivers share a few cores, so use a small heap, the serial collector and only the C1
@@ -152,15 +164,29 @@ fn java(module: &str, program: &str) -> Command {
     command
 }
 
-fn build_java(folder: &Path) {
-    for module in JAVA_MODULES {
+/// Builds the Maven project in the folder `project`, which consists of these modules.
+fn build_java(project: &str, modules: &[&str]) {
+    require("the Java clients", &["java", "javac", "mvn"]);
+    let outputs: Vec<_> = modules
+        .iter()
+        .map(|module| format!("{module}/target/classes"))
+        .collect();
+    let sources = ["pom.xml", "src"].iter().chain(modules);
+    let sources: Vec<_> = sources.map(|&it| it.to_owned()).collect();
+    build(&clients().join("java"), &outputs, &sources, |folder| {
+        run_maven(folder, project, modules)
+    });
+}
+
+fn run_maven(folder: &Path, project: &str, modules: &[&str]) {
+    for module in modules {
         // Maven keeps the jars of former dependencies. The first build has no such directory.
         let _ = fs::remove_dir_all(folder.join(module).join("target/lib"));
     }
     run(Command::new("mvn")
         .args(["--quiet", "--batch-mode", "package"])
-        .current_dir(folder));
-    for module in JAVA_MODULES {
+        .current_dir(folder.join(project)));
+    for module in modules {
         let module = folder.join(module);
         let jars = module.join("target/lib");
         // Maven has no lock file, so compare the downloaded jars with the recorded checksums.
@@ -206,7 +232,7 @@ pub(crate) fn browser() -> Command {
 }
 
 /// The separate install directory of the older Python client.
-const PYTHON_HTTP: &str = "target/nacos-2.0.11";
+const OLDER_PYTHON: &str = "target/nacos-2.0.11";
 /// The separate install directory of the TLS scanner.
 const SCANNER: &str = "target/sslyze";
 
@@ -224,11 +250,18 @@ fn python(program: &str) -> Command {
     BUILT.get_or_init(|| {
         require("the Python clients", &["python3"]);
         let sources = ["requirements.txt", "nacos-2.0.11.txt", "sslyze.txt"].map(str::to_owned);
-        let outputs = ["target/venv/bin/pip", PYTHON_HTTP, SCANNER].map(str::to_owned);
+        let outputs = ["target/venv/bin/pip", OLDER_PYTHON, SCANNER].map(str::to_owned);
         build(&folder, &outputs, &sources, build_python);
     });
     let mut command = Command::new(folder.join("target/venv/bin/python"));
     command.arg(program).current_dir(folder);
+    command
+}
+
+/// Like [`python`], with the older SDK ahead of the one in the virtual environment.
+fn older_python(program: &str) -> Command {
+    let mut command = python(program);
+    command.env("PYTHONPATH", OLDER_PYTHON);
     command
 }
 
@@ -241,7 +274,7 @@ fn build_python(folder: &Path) {
         run(pip.args(locked).args(what).current_dir(folder));
     };
     install(&["requirements.txt"]);
-    for (what, directory) in [("nacos-2.0.11.txt", PYTHON_HTTP), ("sslyze.txt", SCANNER)] {
+    for (what, directory) in [("nacos-2.0.11.txt", OLDER_PYTHON), ("sslyze.txt", SCANNER)] {
         install(&[what, "--no-deps", "--upgrade", "--target", directory]);
     }
 }
@@ -262,10 +295,48 @@ static NACOS_GO: NativeDriver = NativeDriver {
     what: "the Go client",
     tools: &["go"],
     folder: "go",
-    sources: &["go.mod", "go.sum", "main.go", "config.go", "lookups.go"],
+    sources: &[
+        "go.mod",
+        "go.sum",
+        "main.go",
+        "config.go",
+        "lookups.go",
+        "protocol.go",
+    ],
     build: &["build", "-o", "target/driver", "."],
     output: "target/driver",
     built: OnceLock::new(),
+};
+
+static NACOS_GO_1: NativeDriver = NativeDriver {
+    folder: "go1",
+    sources: &["go.mod", "go.sum", "main.go", "protocol.go"],
+    built: OnceLock::new(),
+    ..NACOS_GO
+};
+
+static NACOS_GO_2_2_5: NativeDriver = NativeDriver {
+    sources: &["."],
+    build: &[
+        "build",
+        "-modfile=nacos-2.2.5.mod",
+        "-o=target/driver-2.2.5",
+    ],
+    output: "target/driver-2.2.5",
+    built: OnceLock::new(),
+    ..NACOS_GO
+};
+
+static NACOS_GO_2_3_5: NativeDriver = NativeDriver {
+    sources: &["."],
+    build: &[
+        "build",
+        "-modfile=nacos-2.3.5.mod",
+        "-o=target/driver-2.3.5",
+    ],
+    output: "target/driver-2.3.5",
+    built: OnceLock::new(),
+    ..NACOS_GO
 };
 
 static NACOS_RUST: NativeDriver = NativeDriver {

@@ -12,15 +12,6 @@ import (
 	"github.com/nacos-group/nacos-sdk-go/v2/vo"
 )
 
-// The fields that only the config commands have.
-type configFields struct {
-	Servers  string `json:"servers"`
-	User     string `json:"user"`
-	Password string `json:"password"`
-	Value    string `json:"value"`
-	CasMd5   string `json:"casMd5"`
-}
-
 // The commands for the config client. Its snapshots are off, so every value comes from a server.
 type configCommands struct {
 	client config_client.IConfigClient
@@ -52,13 +43,9 @@ func (c *configCommands) perform(command *command) error {
 }
 
 func (c *configCommands) connect(command *command) (err error) {
-	var servers []constant.ServerConfig
-	for _, server := range strings.Split(command.Servers, ",") {
-		address, err := netip.ParseAddrPort(server)
-		if err != nil {
-			return err
-		}
-		servers = append(servers, *constant.NewServerConfig(address.Addr().String(), uint64(address.Port())))
+	servers, err := serverConfigs(command)
+	if err != nil {
+		return err
 	}
 	client := constant.NewClientConfig(
 		constant.WithNamespaceId(command.Instance),
@@ -70,4 +57,19 @@ func (c *configCommands) connect(command *command) (err error) {
 	)
 	c.client, err = clients.NewConfigClient(vo.NacosClientParam{ClientConfig: client, ServerConfigs: servers})
 	return err
+}
+
+func serverConfigs(command *command) ([]constant.ServerConfig, error) {
+	if command.Servers == "" {
+		return []constant.ServerConfig{*constant.NewServerConfig(command.Host, command.Port)}, nil
+	}
+	var servers []constant.ServerConfig
+	for _, server := range strings.Split(command.Servers, ",") {
+		address, err := netip.ParseAddrPort(server)
+		if err != nil {
+			return nil, err
+		}
+		servers = append(servers, *constant.NewServerConfig(address.Addr().String(), uint64(address.Port())))
+	}
+	return servers, nil
 }

@@ -3,18 +3,13 @@
 package main
 
 import (
-	"bufio"
-	"encoding/json"
 	"fmt"
 	"net/url"
 	"os"
-	"path/filepath"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
-	"sync"
-	"syscall"
-	"unsafe"
 
 	"github.com/nacos-group/nacos-sdk-go/v2/clients"
 	"github.com/nacos-group/nacos-sdk-go/v2/clients/naming_client"
@@ -22,28 +17,6 @@ import (
 	"github.com/nacos-group/nacos-sdk-go/v2/model"
 	"github.com/nacos-group/nacos-sdk-go/v2/vo"
 )
-
-type command struct {
-	ID       uint64   `json:"id"`
-	Do       string   `json:"do"`
-	Host     string   `json:"host"`
-	Port     uint64   `json:"port"`
-	Instance string   `json:"instance"`
-	Name     string   `json:"name"`
-	DataID   string   `json:"dataId"`
-	Values   []string `json:"values"`
-	configFields
-}
-
-type event struct {
-	Event   string              `json:"event"`
-	At      int64               `json:"at"`
-	ID      *uint64             `json:"id,omitempty"`
-	Message string              `json:"message,omitempty"`
-	Name    string              `json:"name"`
-	Zones   map[string][]string `json:"zones"`
-	Value   string              `json:"value,omitempty"`
-}
 
 type driver struct {
 	naming        naming_client.INamingClient
@@ -56,49 +29,13 @@ type driver struct {
 // An instance with this among its metadata outlives its client.
 const persistent = "persistent"
 
-var saying sync.Mutex
-
-func now() int64 {
-	const monotonic = 1
-	var time syscall.Timespec
-	syscall.Syscall(syscall.SYS_CLOCK_GETTIME, monotonic, uintptr(unsafe.Pointer(&time)), 0)
-	return time.Nano()
-}
-
-func say(event event) {
-	if event.At == 0 {
-		event.At = now()
-	}
-	line, err := json.Marshal(event)
-	if err != nil {
-		panic(err)
-	}
-	saying.Lock()
-	defer saying.Unlock()
-	fmt.Println(string(line))
-}
-
 func main() {
 	driver := driver{
 		services:      map[string]string{},
 		published:     map[string][]vo.RegisterInstanceParam{},
 		subscriptions: map[string]*vo.SubscribeParam{},
 	}
-	say(event{Event: "ready"})
-	commands := bufio.NewScanner(os.Stdin)
-	for commands.Scan() {
-		var command command
-		at := now()
-		err := json.Unmarshal(commands.Bytes(), &command)
-		if err == nil {
-			err = driver.perform(&command)
-		}
-		answer := event{Event: "done", At: at, ID: &command.ID}
-		if err != nil {
-			answer.Event, answer.Message = "failed", err.Error()
-		}
-		say(answer)
-	}
+	serve(driver.perform)
 }
 
 func (d *driver) perform(command *command) error {
@@ -131,21 +68,23 @@ func (d *driver) perform(command *command) error {
 }
 
 func (d *driver) connect(command *command) (err error) {
-	program, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	folder := filepath.Join(filepath.Dir(program), "run")
 	client := constant.NewClientConfig(
 		constant.WithNamespaceId(command.Instance),
 		constant.WithNotLoadCacheAtStart(true),
 		constant.WithUpdateCacheWhenEmpty(true),
-		constant.WithLogDir(filepath.Join(folder, "log")),
-		constant.WithCacheDir(filepath.Join(folder, "cache")),
+		constant.WithLogDir(os.Getenv("DRIVER_HOME")),
+		constant.WithCacheDir(os.Getenv("DRIVER_HOME")),
 		constant.WithUsername(os.Getenv("ACCESS_KEY")),
 		constant.WithPassword(os.Getenv("SECRET_KEY")),
 	)
-	servers := []constant.ServerConfig{*constant.NewServerConfig(command.Host, command.Port)}
+	client.AsyncUpdateService = command.Refresh
+	if command.TimeoutMs > 0 {
+		client.TimeoutMs = command.TimeoutMs
+	}
+	servers, err := serverConfigs(command)
+	if err != nil {
+		return err
+	}
 	d.naming, err = clients.NewNamingClient(vo.NacosClientParam{ClientConfig: client, ServerConfigs: servers})
 	return err
 }
@@ -170,6 +109,9 @@ func (d *driver) publish(command *command) error {
 func (d *driver) subscribe(command *command) error {
 	name := command.Name
 	subscription := &vo.SubscribeParam{ServiceName: command.DataID, SubscribeCallback: func(instances []model.Instance, err error) {
+		if command.HealthyOnly {
+			instances = slices.DeleteFunc(slices.Clone(instances), func(it model.Instance) bool { return !it.Healthy })
+		}
 		if err == nil {
 			say(event{Event: "data", Name: name, Zones: clusters(instances)})
 		}
@@ -188,13 +130,6 @@ func (d *driver) unregister(command *command) error {
 	return taken(d.naming.DeregisterInstance(vo.DeregisterInstanceParam{
 		ServiceName: first.ServiceName, Ip: first.Ip, Port: first.Port, Ephemeral: first.Ephemeral,
 	}))
-}
-
-func taken(isTaken bool, err error) error {
-	if err == nil && !isTaken {
-		return fmt.Errorf("the server did not take it")
-	}
-	return err
 }
 
 // An address, with its metadata behind a question mark.

@@ -34,10 +34,10 @@
         <artifactId>gson</artifactId>
         <version>2.10.1</version>
       </dependency>
-      <!-- The client's own logs go nowhere: tests read events, not log lines. -->
+      <!-- The client's warnings go to standard error, where a drill counts them. -->
       <dependency>
         <groupId>org.slf4j</groupId>
-        <artifactId>slf4j-nop</artifactId>
+        <artifactId>slf4j-simple</artifactId>
         <version>1.7.21</version>
       </dependency>
       <dependency>
@@ -65,7 +65,7 @@
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
-      <artifactId>slf4j-nop</artifactId>
+      <artifactId>slf4j-simple</artifactId>
     </dependency>
   </dependencies>
 

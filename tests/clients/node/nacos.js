@@ -3,14 +3,17 @@
 // Puts the published Nacos client for Node under the command of a test, as driver.js does with that of SOFARegistry. An instance is written as its
 // address, with its metadata behind a question mark.
 
-const { NacosNamingClient } = require('nacos');
+const { format } = require('util');
+const { NacosConfigClient, NacosNamingClient } = require('nacos');
 const { now, obey, say } = require('./commands');
 
 const GROUP = 'DEFAULT_GROUP';
 const registrations = new Map();
 let client = null;
+let configs = null;
 
-const logger = { debug() {}, info() {}, warn: console.error, error: console.error };
+const log = level => (...parts) => console.error(new Date().toISOString(), level, format(...parts));
+const logger = { debug() {}, info() {}, warn: log('WARN'), error: log('ERROR') };
 
 function instance(text) {
   const [ address, query ] = text.split('?');
@@ -49,9 +52,9 @@ async function replace(registration, instances) {
 obey({
   async connect(command) {
     const { ACCESS_KEY: username, SECRET_KEY: password } = process.env;
-    const serverList = `${command.host}:${command.port}`;
+    const serverList = command.servers || `${command.host}:${command.port}`;
     client = new NacosNamingClient({ logger, serverList, namespace: command.instance || 'public', username, password });
-    client.on('error', error => console.error(error));
+    client.on('error', logger.error);
     await client.ready();
   },
 
@@ -66,7 +69,7 @@ obey({
   },
 
   subscribe(command) {
-    const listener = hosts => say(list('data', command.name, hosts));
+    const listener = hosts => say(list('data', command.name, hosts.filter(host => host.healthy || !command.healthyOnly)));
     registrations.set(command.name, { service: command.dataId, listener });
     client.subscribe({ serviceName: command.dataId }, listener);
   },
@@ -83,6 +86,16 @@ obey({
   async peek(command) {
     const hosts = await client.getAllInstances(named(command).service, GROUP, 'DEFAULT', false);
     say(list('peek', command.name, hosts));
+  },
+
+  async connect_config({ servers, user, password }) {
+    configs = new NacosConfigClient({ serverAddr: servers, username: user, password, cacheDir: process.env.DRIVER_HOME });
+    configs.on('error', logger.error);
+    await configs.ready();
+  },
+
+  listen_config({ dataId }) {
+    configs.subscribe({ dataId, group: GROUP }, value => say({ event: 'config', at: now(), name: dataId, value }));
   },
 
   async services(command) {

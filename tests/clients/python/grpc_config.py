@@ -11,7 +11,8 @@ GROUP = 'DEFAULT_GROUP'
 
 class ConfigCommands:
     async def connect_config(self, command):
-        builder = ClientConfigBuilder().server_address(command['servers']).log_dir('log').cache_dir(os.environ['DRIVER_HOME'])
+        home = os.environ['DRIVER_HOME']
+        builder = ClientConfigBuilder().server_address(command['servers']).log_dir(home).cache_dir(home)
         if command['instance']:
             builder = builder.namespace_id(command['instance'])
         if command['user']:

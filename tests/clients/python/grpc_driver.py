@@ -44,8 +44,10 @@ class Driver(ConfigCommands, LookupCommands):
         self.subscriptions = {}
 
     async def connect(self, command):
-        config = ClientConfigBuilder().server_address(f"{command['host']}:{command['port']}")
-        config = config.namespace_id(command['instance'] or 'public').log_dir('log').cache_dir(os.environ['DRIVER_HOME']).tls_config(tls())
+        config = ClientConfigBuilder().server_address(command.get('servers') or f"{command['host']}:{command['port']}")
+        home = os.environ['DRIVER_HOME']
+        config = config.async_update_service(command.get('refresh', False))
+        config = config.namespace_id(command['instance'] or 'public').log_dir(home).cache_dir(home).tls_config(tls())
         if 'ACCESS_KEY' in os.environ:
             config = config.username(os.environ['ACCESS_KEY']).password(os.environ['SECRET_KEY'])
         self.naming = await NacosNamingService.create_naming_service(config.build())
@@ -75,7 +77,7 @@ class Driver(ConfigCommands, LookupCommands):
         self.names[name] = command['dataId']
 
         async def tell(instances):
-            say('data', name=name, zones=told(instances))
+            say('data', name=name, zones=told(it for it in instances if it.healthy or not command.get('healthyOnly')))
 
         subscription = SubscribeServiceParam(service_name=command['dataId'], subscribe_callback=tell)
         self.subscriptions[name] = subscription

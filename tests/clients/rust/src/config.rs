@@ -6,10 +6,9 @@ use nacos_sdk::api::config::{
     ConfigChangeListener, ConfigResponse, ConfigService, ConfigServiceBuilder,
 };
 use nacos_sdk::api::error::Error;
-use nacos_sdk::api::props::ClientProps;
 use serde_json::json;
 
-use crate::{Command, Failure, GROUP, say};
+use crate::{Command, Failure, GROUP, props, say};
 
 #[derive(Default)]
 pub(crate) struct ConfigCommands {
@@ -63,9 +62,12 @@ impl ConfigCommands {
 }
 
 async fn connect(command: &Command) -> Result<ConfigService, Failure> {
-    let props = ClientProps::new()
-        .server_addr(&command.servers)
-        .namespace(command.instance.clone().unwrap_or_default())
-        .cache_dir(std::env::var("DRIVER_HOME")?);
-    Ok(ConfigServiceBuilder::new(props).build().await?)
+    let builder = match (&command.user, &command.password) {
+        (Some(user), Some(password)) => {
+            let props = props(command)?.auth_username(user).auth_password(password);
+            ConfigServiceBuilder::new(props).enable_auth_plugin_http()
+        }
+        _ => ConfigServiceBuilder::new(props(command)?),
+    };
+    Ok(builder.build().await?)
 }

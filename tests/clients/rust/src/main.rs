@@ -13,6 +13,7 @@ use nacos_sdk::api::naming::{
 use nacos_sdk::api::props::ClientProps;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tracing_subscriber::filter::LevelFilter;
 
 /// As the client writes a group.
 const GROUP: &str = "DEFAULT_GROUP";
@@ -34,6 +35,9 @@ struct Command {
     servers: String,
     value: String,
     cas_md5: Option<String>,
+    user: Option<String>,
+    password: Option<String>,
+    healthy_only: bool,
 }
 
 type Failure = Box<dyn std::error::Error>;
@@ -52,15 +56,18 @@ struct Driver {
 struct Observer {
     name: String,
     naming: NamingService,
+    healthy_only: bool,
 }
 
 impl NamingEventListener for Observer {
     fn event(&self, event: Arc<NamingChangeEvent>) {
         let (name, naming) = (self.name.clone(), self.naming.clone());
+        let healthy_only = self.healthy_only;
         tokio::spawn(async move {
             let service = event.service_name.clone();
             let held = naming.get_all_instances(service, group(), Vec::new(), true);
-            if let Ok(instances) = held.await {
+            if let Ok(mut instances) = held.await {
+                instances.retain(|it| it.healthy || !healthy_only);
                 say(json!({"event": "data", "name": name, "zones": clusters(&instances)}));
             }
         });
@@ -82,6 +89,10 @@ fn say(mut event: Value) {
 
 #[tokio::main]
 async fn main() -> Result<(), Failure> {
+    tracing_subscriber::fmt()
+        .with_max_level(LevelFilter::WARN)
+        .with_writer(std::io::stderr)
+        .init();
     let mut driver = Driver::default();
     say(json!({"event": "ready"}));
     for line in std::io::stdin().lock().lines() {
@@ -100,10 +111,7 @@ impl Driver {
         let name = command.name.clone();
         match command.r#do.as_str() {
             "connect" => {
-                let props = ClientProps::new()
-                    .server_addr(format!("{}:{}", command.host, command.port))
-                    .namespace(command.instance.clone().unwrap_or_default());
-                self.naming = Some(NamingServiceBuilder::new(props).build().await?);
+                self.naming = Some(connect(command).await?);
                 Ok(())
             }
             "publish" => {
@@ -116,6 +124,7 @@ impl Driver {
                 let observer = Arc::new(Observer {
                     name: name.clone(),
                     naming,
+                    healthy_only: command.healthy_only,
                 });
                 self.services.insert(name.clone(), command.data_id.clone());
                 self.observers.insert(name, Arc::clone(&observer));
@@ -188,6 +197,28 @@ impl Driver {
             .deregister_instance(service, group(), first)
             .await?)
     }
+}
+
+async fn connect(command: &Command) -> Result<NamingService, Failure> {
+    let builder = match (std::env::var("ACCESS_KEY"), std::env::var("SECRET_KEY")) {
+        (Ok(user), Ok(password)) => {
+            let props = props(command)?.auth_username(user).auth_password(password);
+            NamingServiceBuilder::new(props).enable_auth_plugin_http()
+        }
+        _ => NamingServiceBuilder::new(props(command)?),
+    };
+    Ok(builder.build().await?)
+}
+
+fn props(command: &Command) -> Result<ClientProps, Failure> {
+    let servers = match command.servers.as_str() {
+        "" => format!("{}:{}", command.host, command.port),
+        servers => servers.to_owned(),
+    };
+    Ok(ClientProps::new()
+        .server_addr(servers)
+        .namespace(command.instance.clone().unwrap_or_default())
+        .cache_dir(std::env::var("DRIVER_HOME")?))
 }
 
 fn group() -> Option<String> {

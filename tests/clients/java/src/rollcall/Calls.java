@@ -32,7 +32,11 @@ abstract class Calls implements Runnable {
     abstract String call();
 
     void begin() {
-        clock.scheduleAtFixedRate(this, 0, EVERY_MS, TimeUnit.MILLISECONDS);
+        begin(EVERY_MS);
+    }
+
+    void begin(int intervalMs) {
+        clock.scheduleAtFixedRate(this, 0, intervalMs, TimeUnit.MILLISECONDS);
     }
 
     /** How many were answered since this was asked last. */

@@ -25,6 +25,9 @@ abstract class Commanded {
     Commanded() {
         // Whatever a client prints must not look like an event.
         System.setOut(System.err);
+        System.getProperties().putIfAbsent("org.slf4j.simpleLogger.defaultLogLevel", "warn");
+        System.setProperty("org.slf4j.simpleLogger.showDateTime", "true");
+        System.setProperty("org.slf4j.simpleLogger.dateTimeFormat", "HH:mm:ss.SSS");
         // Clients keep caches and snapshots in the home directory.
         System.setProperty("user.home", System.getenv().getOrDefault("DRIVER_HOME", System.getProperty("java.io.tmpdir")));
     }

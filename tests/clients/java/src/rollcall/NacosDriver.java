@@ -104,7 +104,11 @@ public class NacosDriver extends Commanded {
 
     private void subscribe(JsonObject command) throws NacosException {
         String name = text(command, "name");
-        EventListener listener = event -> say(list("data", name, ((NamingEvent) event).getInstances()));
+        boolean isHealthyOnly = Boolean.parseBoolean(text(command, "healthyOnly"));
+        EventListener listener = event -> {
+            List<Instance> instances = ((NamingEvent) event).getInstances();
+            say(list("data", name, instances.stream().filter(it -> it.isHealthy() || !isHealthyOnly).toList()));
+        };
         Registration registration = register(command, listener);
         naming.subscribe(registration.service, registration.group, listener);
     }

@@ -1,0 +1,231 @@
+//! Applications with real SDKs on a three-node cluster. A drill is a list of steps that [`run`] applies to this fleet.
+
+pub(crate) mod application;
+pub(crate) mod catalog;
+pub(crate) mod checks;
+mod report;
+pub(crate) mod site;
+mod warnings;
+
+use std::collections::BTreeSet;
+use std::mem;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rollcall_tests::ClientKind;
+use rollcall_tests::cluster::concurrently;
+
+use application::Application;
+use catalog::{SDKS, Sdk};
+use checks::Expectations;
+use report::Report;
+pub(crate) use report::Violation;
+use site::Site;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a change may take to reach every application. HTTP SDKs poll every 10 s, and a lost long poll takes them 45 s.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(50);
+/// Go 2.2 repeats its config listeners every five minutes.
+const SLOW_LISTENER_TIMEOUT: Duration = Duration::from_secs(5 * 60 + 30);
+
+/// A named event, which ends by verifying the fleet.
+pub(crate) type Step = (&'static str, fn(&mut Fleet));
+
+/// Runs the steps that `ROLLCALL_DRILL_STEPS` names, or all. Prints the report, and fails if it has a violation.
+pub(crate) fn run(steps: &[Step]) {
+    let steps = selected(steps);
+    let mut fleet = Fleet::start();
+    for (name, step) in steps {
+        fleet.restart_broken_applications();
+        fleet.report.begin(name);
+        step(&mut fleet);
+        fleet.poll();
+    }
+    fleet.finish();
+    assert!(fleet.report.is_clean(), "the drill found violations");
+}
+
+fn selected(steps: &[Step]) -> Vec<Step> {
+    let Ok(wanted) = std::env::var("ROLLCALL_DRILL_STEPS") else {
+        return steps.to_vec();
+    };
+    let names: Vec<_> = steps.iter().map(|(name, _)| *name).collect();
+    let find = |name| match names.iter().position(|it| *it == name) {
+        Some(index) => steps[index],
+        None => panic!("unknown step {name:?}: the steps are {names:?}"),
+    };
+    wanted.split(',').map(find).collect()
+}
+
+/// The running applications, their cluster, and what they must see.
+pub(crate) struct Fleet {
+    pub(crate) applications: Vec<Application>,
+    pub(crate) site: Site,
+    pub(crate) report: Report,
+    expected: Expectations,
+    /// The applications that had not recovered at the end of the last step.
+    broken: BTreeSet<&'static str>,
+}
+
+impl Fleet {
+    fn start() -> Self {
+        // This builds the drivers, which is impossible from inside the virtual network.
+        for sdk in &SDKS {
+            sdk.kind.command();
+        }
+        let mut report = Report::new();
+        report.begin("start");
+        let mut fleet = Self {
+            applications: Vec::new(),
+            site: Site::start(report.folder()),
+            report,
+            expected: Expectations::default(),
+            broken: BTreeSet::new(),
+        };
+        fleet.site.register_persistent_instances();
+        fleet.site.publish_settings(0);
+        fleet.launch(&SDKS);
+        fleet.verify();
+        fleet
+    }
+
+    /// Starts applications, and waits until the whole fleet has the right lists. Until then, a wrong list is no violation.
+    pub(crate) fn launch(&mut self, sdks: impl IntoIterator<Item = &'static Sdk>) {
+        let (site, folder) = (&self.site, self.report.folder());
+        let started = concurrently(sdks, |sdk| Application::start(sdk, site, folder));
+        for application in started {
+            self.expected.add_provider(application.sdk);
+            self.applications.push(application);
+        }
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
+        while !self.wrong_providers().is_empty() && Instant::now() < deadline {
+            thread::sleep(POLL_INTERVAL);
+            for application in &mut self.applications {
+                application.receive_lists();
+            }
+        }
+        self.report.add(self.wrong_providers());
+        self.applications
+            .iter_mut()
+            .for_each(Application::start_calls);
+    }
+
+    /// Kills an application. Its instances may stay listed until [`Self::expect_removal`] sets a limit.
+    pub(crate) fn kill(&mut self, name: &str) {
+        self.applications.retain(|it| it.sdk.name != name);
+        self.expected.remove_provider(name);
+    }
+
+    /// Requires that no application uses the instances of a killed one once `timeout` has passed.
+    pub(crate) fn expect_removal(&mut self, sdk: &Sdk, timeout: Duration) {
+        self.expected.expect_removal(sdk.address(), timeout);
+    }
+
+    /// For a node that fails without notice. Go 2.2 does not repeat its listeners when it reconnects, so no server can notify it.
+    pub(crate) fn excuse_slow_listeners(&mut self) {
+        for application in &mut self.applications {
+            if application.sdk.kind == ClientKind::NacosGo225 {
+                application.settings_due = Some(Instant::now() + SLOW_LISTENER_TIMEOUT);
+            }
+        }
+    }
+
+    /// Checks that the excused listeners also end with the newest content.
+    fn finish(&mut self) {
+        self.report.begin("end");
+        self.watch_until(SLOW_LISTENER_TIMEOUT, |fleet| {
+            let mut excused = fleet
+                .applications
+                .iter()
+                .filter(|it| it.is_listener_excused());
+            excused.all(|it| fleet.expected.has_newest_settings(it))
+        });
+        self.report.add(self.current_violations());
+    }
+
+    /// Keeps the damage of one step out of the results of the next.
+    fn restart_broken_applications(&mut self) {
+        let broken = mem::take(&mut self.broken);
+        if !broken.is_empty() {
+            self.report.note(&format!("restarting {broken:?}"));
+            broken.iter().for_each(|name| self.kill(name));
+            self.launch(SDKS.iter().filter(|sdk| broken.contains(sdk.name)));
+        }
+    }
+
+    /// Checks everything that the applications have seen since the last poll. Their events queue up in between, so none is missed.
+    pub(crate) fn poll(&mut self) {
+        for application in &mut self.applications {
+            self.report.add(self.expected.check_events(application));
+            self.report
+                .add_warnings(application.sdk, application.warnings.take());
+        }
+        // Only now, because a queued list can be older than a deadline.
+        self.expected.apply_deadlines();
+    }
+
+    /// Checks the applications for this long.
+    pub(crate) fn watch(&mut self, time: Duration) {
+        self.watch_until(time, |_| false);
+    }
+
+    /// Checks the applications until a condition holds. Returns false on a timeout.
+    pub(crate) fn watch_until(
+        &mut self,
+        timeout: Duration,
+        is_done: impl Fn(&Self) -> bool,
+    ) -> bool {
+        let deadline = Instant::now() + timeout;
+        while Instant::now() < deadline {
+            thread::sleep(POLL_INTERVAL);
+            self.poll();
+            if is_done(self) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Changes every service and the settings, and checks that each application sees that and can still register.
+    pub(crate) fn verify(&mut self) {
+        self.report.note("changing every service and the settings");
+        let round = self.expected.begin_round();
+        self.site.replace_marker(round);
+        self.site.publish_settings(round);
+        self.watch_until(CHANGE_TIMEOUT, |it| it.current_violations().is_empty());
+        let violations = self.current_violations();
+        self.broken.extend(violations.iter().map(|it| it.sdk));
+        self.report.add(violations);
+        // This comes last, because a call can make an SDK notice a lost connection.
+        self.check_each(checks::check_allowed_call);
+    }
+
+    /// Runs a check in all working applications at once.
+    pub(crate) fn check_each(
+        &mut self,
+        check: impl Fn(&mut Application) -> Option<Violation> + Sync,
+    ) {
+        let applications = self.applications.iter_mut();
+        let working = applications.filter(|it| !self.broken.contains(it.sdk.name));
+        self.report
+            .add(concurrently(working, check).into_iter().flatten());
+    }
+
+    fn current_violations(&self) -> Vec<Violation> {
+        let applications = self.applications.iter();
+        let checks = |it| {
+            [
+                self.expected.check_providers(it),
+                self.expected.check_change(it),
+            ]
+        };
+        applications.flat_map(checks).flatten().collect()
+    }
+
+    fn wrong_providers(&self) -> Vec<Violation> {
+        let applications = self.applications.iter();
+        applications
+            .flat_map(|it| self.expected.check_providers(it))
+            .collect()
+    }
+}

@@ -1,0 +1,163 @@
+//! One application of the fleet: a driver that provides, subscribes and listens, and what it has seen last.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rollcall_tests::client::CallResults;
+use rollcall_tests::{ClientKind, SimClient};
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::catalog::{PASSWORD, PROTECTED_SERVICES, SETTINGS, Sdk};
+use super::site::Site;
+use super::warnings::Warnings;
+
+const ROUTES: &str = "routes";
+/// With their default timeouts, the HTTP SDKs wait so long for a frozen node that their instances expire.
+const HTTP_TIMEOUT_MS: u32 = 3_000;
+
+/// The addresses of a service's healthy instances.
+pub(super) type List = BTreeSet<String>;
+
+pub(crate) struct Application {
+    pub(crate) sdk: &'static Sdk,
+    client: SimClient,
+    /// The last list of each service.
+    pub(super) lists: BTreeMap<&'static str, List>,
+    /// The last content of the settings.
+    pub(super) settings: Option<u32>,
+    /// The time until which the settings may be old, if the listener is excused.
+    pub(super) settings_due: Option<Instant>,
+    pub(super) warnings: Warnings,
+    pub(super) is_calling: bool,
+}
+
+impl Application {
+    /// Its logs go into a new directory in `folder`.
+    pub(super) fn start(sdk: &'static Sdk, site: &Site, folder: &Path) -> Self {
+        let home = TempDir::with_prefix_in(format!("{}-", sdk.name), folder);
+        let home = home.expect("a writable folder").keep();
+        let errors = File::create(home.join("stderr.log")).expect("a writable folder");
+        let mut application = Self {
+            sdk,
+            client: SimClient::start_in(sdk.kind, variables(sdk), &home, errors.into()),
+            lists: BTreeMap::new(),
+            settings: None,
+            settings_due: None,
+            warnings: Warnings::in_folder(home),
+            is_calling: false,
+        };
+        application.connect(site);
+        for service in sdk.services() {
+            assert_eq!(application.publish(service), Ok(()), "{}", sdk.name);
+            let fields = json!({"name": service, "dataId": service, "scope": "dataCenter", "healthyOnly": true});
+            application.client.command("subscribe", fields);
+        }
+        application.listen();
+        application
+    }
+
+    fn connect(&mut self, site: &Site) {
+        if !self.sdk.kind.is_nacos() {
+            return self
+                .client
+                .connect(site.nodes[0].addresses.session, "DEFAULT_ZONE", None);
+        }
+        let servers: Vec<_> = site.nodes.iter().map(|it| it.nacos().to_string()).collect();
+        let mut fields = json!({
+            "servers": servers.join(","), "instance": null, "user": self.sdk.name, "password": PASSWORD,
+            // A refresh would also reveal a lost stream, so one SDK has only its health checks for that.
+            "refresh": self.sdk.kind != ClientKind::NacosPython2,
+        });
+        if self.sdk.kind == ClientKind::NacosGo1 {
+            fields["timeoutMs"] = HTTP_TIMEOUT_MS.into();
+        }
+        self.client.command("connect", fields.clone());
+        self.client.command("connect_config", fields);
+    }
+
+    /// Listens to the settings.
+    fn listen(&mut self) {
+        match self.sdk.kind.is_nacos() {
+            true => self
+                .client
+                .command("listen_config", json!({"dataId": SETTINGS})),
+            false => self.client.configure(SETTINGS, SETTINGS),
+        }
+    }
+
+    /// Registers this application's instance. The error is the SDK's.
+    pub(crate) fn publish(&mut self, service: &str) -> Result<(), String> {
+        let fields = json!({"name": format!("provider of {service}"), "dataId": service, "values": [self.sdk.address()]});
+        self.client.try_command("publish", fields)
+    }
+
+    /// Takes the lists that have arrived, with their services.
+    pub(super) fn receive_lists(&mut self) -> Vec<(&'static str, List)> {
+        let mut received = Vec::new();
+        for &service in self.sdk.services() {
+            for list in self.client.lists_during(service, Duration::ZERO) {
+                let list: List = list
+                    .strings()
+                    .iter()
+                    .map(|it| address_in(&it.to_string()))
+                    .collect();
+                self.lists.insert(service, list.clone());
+                received.push((service, list));
+            }
+        }
+        received
+    }
+
+    /// Takes the contents of the settings that have arrived.
+    pub(super) fn receive_settings(&mut self) -> Vec<Option<u32>> {
+        let contents = self.client.received_configs(SETTINGS).into_iter();
+        let received: Vec<_> = contents.map(|it| it?.to_string().parse().ok()).collect();
+        self.settings = received.last().copied().unwrap_or(self.settings);
+        received
+    }
+
+    pub(super) fn is_listener_excused(&self) -> bool {
+        self.settings_due.is_some_and(|due| Instant::now() < due)
+    }
+
+    /// Makes a gateway send requests through its routes from here on.
+    pub(super) fn start_calls(&mut self) {
+        if self.sdk.kind == ClientKind::Gateway && !self.is_calling {
+            let fields = json!({"name": ROUTES, "values": PROTECTED_SERVICES});
+            self.client.command("keep_calling", fields);
+            self.is_calling = true;
+        }
+    }
+
+    /// Takes the results of a gateway's requests.
+    pub(super) fn receive_calls(&mut self) -> Option<CallResults> {
+        self.is_calling.then(|| self.client.calls(ROUTES))
+    }
+}
+
+fn variables(sdk: &Sdk) -> Vec<(String, String)> {
+    let mut variables = Vec::new();
+    let mut set = |name: &str, value: &str| variables.push((name.to_owned(), value.to_owned()));
+    if sdk.kind.is_nacos() {
+        set("ACCESS_KEY", sdk.name);
+        set("SECRET_KEY", PASSWORD);
+    }
+    if sdk.kind == ClientKind::Nacos("1.4.8") {
+        set(
+            "JAVA_TOOL_OPTIONS",
+            &format!("-Dcom.alibaba.nacos.client.naming.rtimeout={HTTP_TIMEOUT_MS}"),
+        );
+    }
+    variables
+}
+
+/// Removes the metadata from an instance.
+fn address_in(instance: &str) -> String {
+    instance
+        .split_once('?')
+        .map_or(instance, |(address, _)| address)
+        .to_owned()
+}

@@ -1,0 +1,243 @@
+//! The fleet's three nodes on a virtual network, and what an operator or a fault does to them.
+//!
+//! The applications run on the test's host, which has no route out of that network.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rollcall_tests::program::freeze;
+use rollcall_tests::releases::stdout;
+use rollcall_tests::{Cli, Cluster, Network, Rollcall, eventually, http};
+use serde_json::json;
+
+use super::catalog::{
+    self, BACKEND_PORT, OPEN_SERVICES, PASSWORD, SDKS, SERVICES, SETTINGS, VICTIM,
+};
+
+const CORES: usize = 2;
+const ADMIN_TOKEN: &str = "the-token-of-the-operator";
+const BOOT_ID_FILE: &str = "boot_id";
+const BACKUP_FILE: &str = "backup.json";
+const FORM: &str = "application/x-www-form-urlencoded";
+/// A marker sends no heartbeats, so its metadata sets timeouts of an hour.
+const MARKER_METADATA: &str = "metadata=%7B%22preserved.heart.beat.timeout%22:%223600000%22,%22preserved.ip.delete.timeout%22:%223600000%22%7D";
+
+pub(crate) struct Site {
+    pub(crate) nodes: Vec<Rollcall>,
+    /// The node that the operator uses. A step that takes it down must choose another.
+    pub(crate) contact: usize,
+    has_keys: bool,
+    folder: PathBuf,
+    network: Network,
+    _cluster: Cluster,
+}
+
+impl Site {
+    /// Starts a cluster without keys, which has a backup of earlier keys with the fleet's names and password.
+    pub(super) fn start(folder: &Path) -> Self {
+        write_new_boot_id(folder);
+        let mut network = Network::of(3);
+        for host in &mut network.hosts {
+            host.boot_id_file = Some(folder.join(BOOT_ID_FILE));
+        }
+        serve_backend();
+        let cluster = Cluster::on(&network)
+            .full_size()
+            .set("admin.token", ADMIN_TOKEN)
+            .set("nacos.probe_networks", Network::TEST_IP)
+            .set("session.balance_after_ms", 30_000);
+        let nodes = cluster.start_all_with(|index, options| {
+            let ip = network.hosts[index].ip;
+            options
+                .with_cores(CORES)
+                .set("nacos.http", format!("{ip}:8848"))
+                .set("nacos.grpc", format!("{ip}:9848"))
+        });
+        let site = Self {
+            nodes,
+            contact: 0,
+            has_keys: false,
+            folder: folder.to_owned(),
+            network,
+            _cluster: cluster,
+        };
+        site.add_application_keys();
+        site.admin("backup").arg(folder.join(BACKUP_FILE)).ok();
+        for name in key_names() {
+            site.admin("access remove-key").arg(name).ok();
+        }
+        site
+    }
+
+    /// A command of the operator.
+    pub(crate) fn admin(&self, line: &str) -> Cli {
+        Cli::line(line)
+            .at(self.nodes[self.contact].addresses.meta)
+            .token(Some(ADMIN_TOKEN))
+    }
+
+    /// Waits as the manual asks between two restarts.
+    pub(crate) fn wait_until_healthy(&self) {
+        self.admin("status --wait 150").ok();
+    }
+
+    /// Turns logins on in the order of the manual, unless they are on.
+    pub(crate) fn require_logins(&mut self) {
+        if self.has_keys {
+            return;
+        }
+        self.admin("access add-key anonymous --publish * --subscribe * --read-config *")
+            .ok();
+        self.add_application_keys();
+        self.admin(&format!(
+            "access add-key anonymous --publish open-* --subscribe open-*,{SETTINGS}"
+        ))
+        .ok();
+        self.has_keys = true;
+    }
+
+    fn add_application_keys(&self) {
+        self.for_each_key(
+            "add-key --publish shop-*,open-* --subscribe * --read-config *",
+            PASSWORD,
+        );
+    }
+
+    /// Runs a command of `rollcall access` that sets a password, for the key of each application.
+    pub(crate) fn for_each_key(&self, line: &str, password: &str) {
+        let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
+        file.write_all(password.as_bytes())
+            .expect("a writable file");
+        for name in key_names() {
+            self.admin(&format!("access {line}"))
+                .args([name, "--password-file"])
+                .arg(file.path())
+                .ok();
+        }
+    }
+
+    pub(crate) fn restore_earlier_keys(&self) {
+        self.admin("restore")
+            .arg(self.folder.join(BACKUP_FILE))
+            .ok();
+    }
+
+    /// Makes a firewall refuse the applications' connections to a node.
+    pub(crate) fn block_clients(&self, index: usize) {
+        let ip = self.network.hosts[index].ip;
+        let rule = format!("ip daddr {ip} tcp dport {{ 8848, 9600, 9848 }} reject with tcp reset");
+        let table = format!(
+            "table ip drill {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}"
+        );
+        stdout(Command::new("nft").arg(table));
+    }
+
+    pub(crate) fn unblock_clients(&self) {
+        stdout(Command::new("nft").arg("delete table ip drill"));
+    }
+
+    /// Ends all nodes at once. They find another boot id when they start again.
+    pub(crate) fn cut_power(&mut self) {
+        // Frozen nodes cannot react to the death of the first one.
+        self.nodes.iter().for_each(|node| freeze(node.pid()));
+        self.nodes.iter_mut().for_each(Rollcall::kill_now);
+        write_new_boot_id(&self.folder);
+    }
+
+    /// All start as healthy, so only the probes can tell the dead ones.
+    pub(super) fn register_persistent_instances(&self) {
+        for address in
+            catalog::dead_persistent_instances().chain([catalog::living_persistent_instance()])
+        {
+            for service in OPEN_SERVICES {
+                self.change_instance("POST", service, &address, "ephemeral=false");
+            }
+        }
+    }
+
+    pub(super) fn replace_marker(&self, round: u32) {
+        for service in SERVICES {
+            self.change_instance("POST", service, &catalog::marker(round), MARKER_METADATA);
+            self.change_instance("DELETE", service, &catalog::marker(round - 1), "");
+        }
+    }
+
+    pub(super) fn publish_settings(&self, round: u32) {
+        let node = &self.nodes[self.contact];
+        let entry = format!("dataId={SETTINGS}&group=DEFAULT_GROUP&content={round}");
+        send(node.nacos(), "POST", "/nacos/v1/cs/configs", FORM, &entry);
+        let data = json!({
+            "dataId": SETTINGS, "group": "DEFAULT_GROUP", "instanceId": "DEFAULT_INSTANCE_ID", "version": round + 1, "data": round.to_string(),
+        });
+        send(
+            node.addresses.meta,
+            "POST",
+            "/persistentData/put",
+            "application/json",
+            &data.to_string(),
+        );
+    }
+
+    fn change_instance(&self, method: &str, service: &str, address: &str, parameters: &str) {
+        let (ip, port) = address.split_once(':').expect("an address");
+        let path =
+            format!("/nacos/v1/ns/instance?serviceName={service}&ip={ip}&port={port}&{parameters}");
+        send(self.nodes[self.contact].nacos(), method, &path, FORM, "");
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        for (index, node) in self.nodes.iter().enumerate() {
+            let _ = fs::write(
+                self.folder.join(format!("n{index}.log")),
+                node.log().join("\n"),
+            );
+        }
+    }
+}
+
+fn key_names() -> impl Iterator<Item = &'static str> {
+    let sdks = SDKS.iter().chain([&VICTIM]);
+    sdks.filter(|it| it.kind.is_nacos()).map(|it| it.name)
+}
+
+/// Sends a request of the operator, and repeats it after a server error.
+fn send(server: SocketAddr, method: &str, path: &str, content_type: &str, body: &str) {
+    let headers =
+        format!("Authorization: Bearer {ADMIN_TOKEN}\r\nContent-Type: {content_type}\r\n");
+    eventually(&format!("{method} {path} succeeds"), || {
+        let reply = http::send(server, method, path, &headers, body);
+        assert!(
+            matches!(reply.status, 200 | 500..),
+            "{method} {path}: {reply:?}"
+        );
+        reply.status == 200
+    });
+}
+
+fn write_new_boot_id(folder: &Path) {
+    let id = fs::read("/proc/sys/kernel/random/uuid").expect("a Linux host");
+    fs::write(folder.join(BOOT_ID_FILE), id).expect("a writable folder");
+}
+
+/// Answers the gateway's requests and the health probes, on all addresses of the test's host.
+fn serve_backend() {
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, BACKEND_PORT)).expect("a free port");
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            // A frozen node can leave a probe's connection open.
+            std::thread::spawn(move || {
+                let mut head = BufReader::new(&stream).lines().map_while(Result::ok);
+                if head.any(|line| line.is_empty()) {
+                    let _ = stream.write_all(
+                        b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok",
+                    );
+                }
+            });
+        }
+    });
+}

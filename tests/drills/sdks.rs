@@ -1,0 +1,165 @@
+//! No ordinary event breaks an application, whichever SDK it uses.
+
+use std::time::Duration;
+
+use rollcall_tests::cluster::{leader, restart_all};
+use rollcall_tests::program::{freeze, signal};
+
+use crate::fleet::catalog::{FORBIDDEN_SERVICE, VICTIM};
+use crate::fleet::checks::check_allowed_call;
+use crate::fleet::{self, Fleet, Violation};
+
+/// Outlasts every grace period, so that a provider that has not registered again leaves the lists within its step.
+const RECOVERY: Duration = Duration::from_secs(50);
+/// Outlasts the polls and heartbeats of every SDK.
+const OBSERVATION: Duration = Duration::from_secs(20);
+/// Long enough for every SDK to notice that a node is gone.
+const DOWNTIME: Duration = Duration::from_secs(12);
+/// The time for which restored publishers stay listed, and one poll of an HTTP SDK.
+const REMOVAL_AFTER_RESTART: Duration = Duration::from_secs(40 + 15);
+const BALANCING_TIMEOUT: Duration = Duration::from_secs(150);
+/// The Rust SDK warns of each service that needs no refresh.
+const QUIET_WARNINGS_MAX: usize = 10;
+/// Some SDKs repeat a denied registration every few seconds, and log each attempt.
+const DENIED_WARNINGS_MAX: usize = 60;
+
+#[test]
+fn no_ordinary_event_breaks_an_application() {
+    fleet::run(&[
+        ("quiet", quiet),
+        ("quick-restart", |fleet| {
+            restart_each_node(fleet, Duration::ZERO)
+        }),
+        ("slow-restart", |fleet| restart_each_node(fleet, DOWNTIME)),
+        ("balancing", balance_with_an_unreachable_node),
+        ("first-key", add_the_first_key),
+        ("rotation", rotate_the_keys),
+        ("restore", restore_over_recreated_keys),
+        ("kill", kill_the_leader),
+        ("freeze", freeze_the_busiest_node),
+        ("power-loss", lose_power),
+        // SDKs repeat a denied registration for ever, which would add to the warnings of later steps.
+        ("denied-call", deny_a_call),
+    ]);
+}
+
+fn quiet(fleet: &mut Fleet) {
+    fleet.watch(OBSERVATION);
+    fleet.report.limit_warnings(QUIET_WARNINGS_MAX);
+    fleet.verify();
+}
+
+fn restart_each_node(fleet: &mut Fleet, downtime: Duration) {
+    for index in 0..fleet.site.nodes.len() {
+        fleet.report.note(&format!("stopping n{index}"));
+        assert!(fleet.site.nodes[index].stop().success());
+        fleet.watch(downtime);
+        fleet.site.nodes[index].restart();
+        fleet.site.wait_until_healthy();
+        fleet.poll();
+    }
+    fleet.watch(RECOVERY);
+    fleet.verify();
+}
+
+fn balance_with_an_unreachable_node(fleet: &mut Fleet) {
+    const UNREACHABLE: usize = 2;
+    fleet.site.contact = 0;
+    assert!(fleet.site.nodes[UNREACHABLE].stop().success());
+    fleet.site.block_clients(UNREACHABLE);
+    fleet.site.nodes[UNREACHABLE].restart();
+    let rounds_before = balancing_rounds(fleet);
+    let has_balanced =
+        fleet.watch_until(BALANCING_TIMEOUT, |it| balancing_rounds(it) > rounds_before);
+    assert!(has_balanced, "no node tried to balance its clients");
+    fleet.report.note("a node moves clients");
+    fleet.watch(RECOVERY);
+    fleet.verify();
+    fleet.site.unblock_clients();
+}
+
+fn balancing_rounds(fleet: &Fleet) -> usize {
+    let lines = fleet.site.nodes.iter().flat_map(|node| node.log());
+    lines
+        .filter(|line| line.contains("rebalancing clients:"))
+        .count()
+}
+
+fn add_the_first_key(fleet: &mut Fleet) {
+    fleet.site.require_logins();
+    fleet.watch(RECOVERY);
+    fleet.verify();
+}
+
+/// The applications keep their password, which stays valid for the overlap.
+fn rotate_the_keys(fleet: &mut Fleet) {
+    fleet.site.require_logins();
+    fleet
+        .site
+        .for_each_key("rotate-key --overlap 1h", "the-next-password");
+    fleet.watch(OBSERVATION);
+    fleet.verify();
+}
+
+fn restore_over_recreated_keys(fleet: &mut Fleet) {
+    fleet.site.require_logins();
+    fleet.site.restore_earlier_keys();
+    fleet.watch(RECOVERY);
+    fleet.verify();
+}
+
+fn kill_the_leader(fleet: &mut Fleet) {
+    let index = leader(&fleet.site.nodes);
+    fleet.site.nodes[index].kill_now();
+    verify_without_node(fleet, index);
+    fleet.site.nodes[index].restart();
+    fleet.site.wait_until_healthy();
+}
+
+fn freeze_the_busiest_node(fleet: &mut Fleet) {
+    let nodes = &fleet.site.nodes;
+    let busiest = (0..nodes.len()).max_by_key(|&index| nodes[index].metric("rollcall_connections"));
+    let index = busiest.expect("a node");
+    let pid = nodes[index].pid();
+    freeze(pid);
+    verify_without_node(fleet, index);
+    signal(pid, "CONT");
+    fleet.site.wait_until_healthy();
+    fleet.verify();
+}
+
+fn verify_without_node(fleet: &mut Fleet, index: usize) {
+    fleet.report.note(&format!("n{index} is down"));
+    fleet.excuse_slow_listeners();
+    fleet.site.contact = (index + 1) % fleet.site.nodes.len();
+    fleet.watch(RECOVERY);
+    fleet.verify();
+}
+
+fn lose_power(fleet: &mut Fleet) {
+    fleet.launch([&VICTIM]);
+    // The journal syncs once a second.
+    fleet.watch(Duration::from_secs(2));
+    fleet.site.cut_power();
+    fleet.kill(VICTIM.name);
+    restart_all(&mut fleet.site.nodes);
+    fleet.report.note("the nodes are ready");
+    fleet.excuse_slow_listeners();
+    fleet.expect_removal(&VICTIM, REMOVAL_AFTER_RESTART);
+    fleet.watch(REMOVAL_AFTER_RESTART);
+    fleet.verify();
+}
+
+fn deny_a_call(fleet: &mut Fleet) {
+    fleet.site.require_logins();
+    fleet.check_each(|application| {
+        let sdk = application.sdk;
+        if application.publish(FORBIDDEN_SERVICE).is_ok() && sdk.kind.is_nacos() {
+            return Some(Violation::new(sdk, "was not refused", FORBIDDEN_SERVICE));
+        }
+        check_allowed_call(application)
+    });
+    fleet.watch(OBSERVATION);
+    fleet.report.limit_warnings(DENIED_WARNINGS_MAX);
+    fleet.verify();
+}
