@@ -23,8 +23,11 @@ pub fn refused(sdk: Sdk, call: CallType, kind: RefusalKind) -> Failure {
         // SDKs take `ErrorResponse` for a broken connection. They suspend their other calls, and Go
         // repeats all its registrations. Java logs in again only after a typed 403.
         _ if !is_temporary => false,
-        // Go 2.2 would give up its other subscriptions. One that only lacks its list stays in effect.
-        CallType::Subscribe if kind == RefusalKind::Unavailable => false,
+        // A subscription that only lacks its list stays in effect, so it needs no retry, and Go 2.2
+        // would give up all its others. Go 2.3 does not, and reports only this form to its caller.
+        CallType::Subscribe if kind == RefusalKind::Unavailable => {
+            matches!(sdk, Sdk::Go(version) if version >= SdkVersion(2, 3))
+        }
         // Go falls back on its local copy only after `ErrorResponse`.
         CallType::Config(ConfigResponseKind::Query) => matches!(sdk, Sdk::Go(_)),
         // A write may still take effect, so it must not be repeated. All SDKs repeat a listen anyway.

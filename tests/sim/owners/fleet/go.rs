@@ -9,6 +9,7 @@ use rollcall_core::machine::Instant;
 use rollcall_core::protocol::nacos::failure::{CallType, FailureForm};
 
 use super::gateway::Request;
+use super::grpc::GrpcState;
 use super::lists::InstanceList;
 use super::{CallKind, SDKS, SERVICES, Sdk};
 use crate::owners::nodes::ClusterWorld;
@@ -64,14 +65,22 @@ impl ClusterWorld {
             failure.form == FailureForm::ErrorResponse
                 || self.omitted == Some(OmittedRule::MissingListIsTyped)
         });
-        let state = &mut self.fleet.apps[app].grpc.go;
+        let GrpcState {
+            go: state,
+            is_subscribed,
+            ..
+        } = &mut self.fleet.apps[app].grpc;
         state.is_waiting = false;
         state.failed_tries += 1;
         match SDKS[app] {
             _ if !is_error => drop(state.remaining.pop_front()),
             _ if state.failed_tries < TRIES => return,
             Sdk::Go22 => state.remaining.clear(),
-            _ => state.remaining.rotate_left(1),
+            _ => {
+                if let Some(service) = state.remaining.pop_front() {
+                    is_subscribed[service] = false;
+                }
+            }
         }
         state.failed_tries = 0;
     }

@@ -43,7 +43,7 @@ pub(super) struct GrpcState {
     attempted: u32,
     confirmed: u32,
     has_registered: bool,
-    is_subscribed: [bool; SERVICES],
+    pub(super) is_subscribed: [bool; SERVICES],
     /// When the last refused subscription was sent. The application repeats it, even if an earlier call then succeeds.
     refused_at: [Instant; SERVICES],
     pushed: [Option<DatumVersion>; SERVICES],
