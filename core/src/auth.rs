@@ -392,7 +392,8 @@ impl AccessKeys {
     }
 
     /// Issues a temporary bearer token if `password` is a derived secret of the named key.
-    pub fn log_in(&self, name: &str, password: &str, now_ms: u64) -> Option<String> {
+    #[cfg(test)]
+    pub(crate) fn log_in(&self, name: &str, password: &str, now_ms: u64) -> Option<String> {
         self.issue_token(name, self.match_secret(name, password, now_ms)?, now_ms)
     }
 

@@ -55,7 +55,7 @@ impl<Signal: Clone + Default> PasswordQueue<Signal> {
         // Anyone can invent user names, so provisional logins leave room for the others, and go last.
         let share = if claim.salt.is_some() { 4 } else { 1 };
         if guesses.count() > limits::AUTH_FREE_ATTEMPTS as usize
-            || rank >= limits::PASSWORD_JOBS_MAX / 2
+            || rank >= limits::PASSWORD_JOBS_MAX / share / 2
             || self.jobs.len() >= limits::PASSWORD_JOBS_MAX / share
         {
             return None;

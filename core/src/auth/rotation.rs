@@ -77,14 +77,16 @@ impl AccessKey {
     }
 
     /// Derives the secret that a creation or a rotation has just made from the id of its password.
-    /// A password that `before` still accepts keeps the time, so that its earlier tokens end.
+    /// A password that `before` has had keeps the time, so that its earlier tokens end.
     pub fn identify_password(&mut self, root: &Secret, before: Option<&Self>, now_ms: u64) {
         let Some(hash) = &self.password_hash else {
             return;
         };
         let id = password_id(root, hash);
         let mut earlier = before.into_iter().flat_map(|key| key.secrets(now_ms));
-        if !earlier.any(|it| it.born_ms == id || it.password_hash.as_ref() == Some(hash)) {
+        if before.is_none_or(|key| !key.has_generation(id))
+            && !earlier.any(|it| it.born_ms == id || it.password_hash.as_ref() == Some(hash))
+        {
             self.born_ms = id;
             self.add_alias(id);
         }

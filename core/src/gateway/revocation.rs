@@ -19,12 +19,20 @@ pub struct KeyChange {
 }
 
 impl KeyChange {
-    /// Whether the change ends a publisher.
+    /// Whether the change ends a publisher that awaits its client.
     ///
     /// The ids that an older release stored reveal no owner. They count as keyless, but only a
     /// change that takes the service from keyless clients ends them.
     pub fn ends_publisher(&self, id: &RegisterId, service: &DataInfoId) -> bool {
-        !self.after.allows_publisher(id, service) && self.before.allows_publisher(id, service)
+        !self.after.allows_publisher(id, service)
+            && self.before.allows_publisher(id, service)
+            && !self.may_have_login(id)
+    }
+
+    /// Whether a provisional login may stand behind a publisher. Only its client can show that, so it
+    /// keeps its grace period.
+    fn may_have_login(&self, id: &RegisterId) -> bool {
+        id.owner().is_none() && self.after.keys().has_passwords()
     }
 }
 
@@ -40,13 +48,16 @@ pub struct Revocation {
 }
 
 impl Revocation {
-    /// Whether the change ends a publisher of a Bolt connection.
+    /// Whether the change ends a publisher of a Bolt connection, or of a closed one.
     pub fn ends_publisher(
         &self,
         connect_id: ConnectId,
         id: &RegisterId,
         service: &DataInfoId,
     ) -> bool {
+        if connect_id.is_gateway() {
+            return self.change.ends_publisher(id, service);
+        }
         !self.allows_publisher(connect_id, id, service)
             && self.may_publish(&self.change.before, connect_id, id, service)
     }

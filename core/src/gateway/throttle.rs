@@ -31,6 +31,8 @@ pub enum GuessTarget {
     Key(RegistrationOwner),
     /// The chosen password of an access key.
     Password(RegistrationOwner),
+    /// The password of a user without a key. Anyone can invent names, so they share a few groups.
+    Provisional(u8),
     /// The secret of a key that does not exist.
     UnknownKey,
 }
@@ -57,12 +59,11 @@ impl Attempt {
     /// Describes the check of a chosen password.
     pub fn of_password(claim: &PasswordClaim, is_right: bool) -> Self {
         let owner = RegistrationOwner::new(&claim.name, Some(claim.generation));
+        let target = claim.salt.map_or(GuessTarget::Password(owner), |salt| {
+            GuessTarget::Provisional(salt[0] % limits::PROVISIONAL_THROTTLE_GROUPS)
+        });
         let password = claim.password().escape_ascii().to_string();
-        Self::new(
-            GuessTarget::Password(owner),
-            &[&claim.name, &password],
-            is_right,
-        )
+        Self::new(target, &[&claim.name, &password], is_right)
     }
 
     /// The network whose limit it counts toward.
@@ -70,7 +71,7 @@ impl Attempt {
         let group = AddressKey::grouped(address);
         let is_chosen = matches!(
             self.target,
-            GuessTarget::AdminToken | GuessTarget::Password(_)
+            GuessTarget::AdminToken | GuessTarget::Password(_) | GuessTarget::Provisional(_)
         );
         (group.is_network() && is_chosen).then_some((group, self.target))
     }

@@ -54,6 +54,8 @@ pub const NACOS_TOKEN_BYTES_MAX: usize = 4 << 10;
 pub const PROVISIONAL_TOKEN_REFRESH: Duration = Duration::from_secs(60);
 /// How long a provisional login waits for bcrypt. SDKs give up after 3 s.
 pub const PROVISIONAL_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Number of separate delays that the provisional logins of one address can have.
+pub const PROVISIONAL_THROTTLE_GROUPS: u8 = 32;
 /// How long provisional tokens work after their login was linked to a key.
 pub const LINKED_TOKEN_TTL_MS: u64 = 10 * 60_000;
 /// The shortest time between two attempts of a node to link one provisional login to its key.

@@ -30,7 +30,7 @@ pub struct BoltPermissions {
     /// The connections that presented a credential or have scoped ids. Bounded by the connections.
     clients: HashMap<ConnectId, BoltClient>,
     /// The signatures that matched no key. A restore may bring the key. Bounded by the connections.
-    unmatched: HashMap<ConnectId, UnmatchedSignature>,
+    unmatched: BTreeMap<ConnectId, UnmatchedSignature>,
     /// By slot, the connection whose first registration was searched for a signature.
     searched: Vec<Option<ConnectId>>,
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use rollcall_admin::configs::import::ImportAction;
-use rollcall_core::auth::AccessKey;
+use rollcall_core::auth::{ANONYMOUS, AccessKey};
 use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
 use rollcall_core::meta::overrides::is_override_id;
@@ -142,8 +142,12 @@ fn restore_settings(
         batches.map(move |batch| (kind, batch))
     });
     let mut done = 0;
+    let mut keys_left = sections.values().flatten().filter(|it| is_key(it)).count();
     for (kind, batch) in batches {
-        let outcome = client.post_for_data(BACKUP, &json!({ kind: batch }).to_string());
+        keys_left -= batch.iter().filter(|it| is_key(it)).count();
+        let query = if keys_left > 0 { "?moreKeys=true" } else { "" };
+        let path = format!("{BACKUP}{query}");
+        let outcome = client.post_for_data(&path, &json!({ kind: batch }).to_string());
         outcome.map_err(|error| match done {
             0 => error,
             _ => error.with_consequence(&format!(
@@ -155,6 +159,10 @@ fn restore_settings(
     Ok(total)
 }
 
+fn is_key(value: &Value) -> bool {
+    value["group"] == AccessKey::id("").group()
+}
+
 /// Divides one section of a backup into requests. Access keys go together as far as they fit, so
 /// that the node judges their combined effect on who has access.
 fn restore_batches<'a>(kind: &str, settings: &'a [Value]) -> Vec<Vec<&'a Value>> {
@@ -162,8 +170,9 @@ fn restore_batches<'a>(kind: &str, settings: &'a [Value]) -> Vec<Vec<&'a Value>>
         let batches = settings.chunks(limits::CLIENTS_OFF_BATCH_MAX);
         return batches.map(Vec::from_iter).collect();
     }
-    let is_key = |value: &&Value| value["group"] == AccessKey::id("").group();
-    let (keys, others): (Vec<_>, Vec<_>) = settings.iter().partition(is_key);
+    let (mut keys, others): (Vec<_>, Vec<_>) = settings.iter().partition(|it| is_key(it));
+    // The key anonymous goes last, because the existing one may admit the clients of the other keys.
+    keys.sort_by_key(|key| key["dataId"] == ANONYMOUS);
     let (mut batches, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
     for key in keys {
         let key_bytes = key.to_string().len();

@@ -3,6 +3,7 @@
 use std::net::TcpListener;
 
 use rollcall_tests::access::{Key, run_access_ok};
+use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::{Cli, Cluster, Options, Rollcall, config, eventually, http};
 use serde_json::json;
 
@@ -40,6 +41,39 @@ fn restore(node: &Rollcall, backup: &str) {
     });
 }
 
+/// Subscribes, listens, and registers five instances: over gRPC, over HTTP at each node, and a persistent one.
+fn start_application(
+    nodes: &[Rollcall],
+    number: usize,
+    key: &Key,
+    probed: &TcpListener,
+) -> NacosGrpcClient {
+    let node = &nodes[number];
+    let (token, ip) = (early_token(node, key), format!("127.0.0.1{number}"));
+    let mut grpc = grpc_client(node, key);
+    assert_eq!(
+        grpc.register("shop", &json!({"ip": ip, "port": 1}))["resultCode"],
+        200
+    );
+    grpc.subscribe("later");
+    config::listen(&mut grpc, &["entry"]);
+    let persistent = probed.local_addr().expect("an address").port();
+    for (port, node) in [2, 3, 4, persistent]
+        .into_iter()
+        .zip(nodes.iter().chain([node]))
+    {
+        let form = format!(
+            "serviceName=shop&ip={ip}&port={port}&ephemeral={}&accessToken={token}&metadata=preserved.ip.delete.timeout=900000",
+            port != persistent
+        );
+        assert_eq!(
+            http::post_form(node.nacos(), "/nacos/v1/ns/instance", &form).status,
+            200
+        );
+    }
+    grpc
+}
+
 #[test]
 fn logins_are_turned_on_under_a_fleet_and_only_a_wrong_password_loses_anything() {
     let cluster = Cluster::new();
@@ -52,32 +86,7 @@ fn logins_are_turned_on_under_a_fleet_and_only_a_wrong_password_loses_anything()
     ];
     let probed =
         [10, 11, 12].map(|it| TcpListener::bind(format!("127.0.0.{it}:0")).expect("a free port"));
-    let start = |number: usize| {
-        let (key, node) = (&users[number], &nodes[number]);
-        let (token, ip) = (early_token(node, key), format!("127.0.0.1{number}"));
-        let mut grpc = grpc_client(node, key);
-        assert_eq!(
-            grpc.register("shop", &json!({"ip": ip, "port": 1}))["resultCode"],
-            200
-        );
-        grpc.subscribe("later");
-        config::listen(&mut grpc, &["entry"]);
-        let persistent = probed[number].local_addr().expect("an address").port();
-        for (port, node) in [2, 3, 4, persistent]
-            .into_iter()
-            .zip(nodes.iter().chain([node]))
-        {
-            let form = format!(
-                "serviceName=shop&ip={ip}&port={port}&ephemeral={}&accessToken={token}&metadata=preserved.ip.delete.timeout=900000",
-                port != persistent
-            );
-            assert_eq!(
-                http::post_form(node.nacos(), "/nacos/v1/ns/instance", &form).status,
-                200
-            );
-        }
-        grpc
-    };
+    let start = |number: usize| start_application(&nodes, number, &users[number], &probed[number]);
     let (mut shop, wrong) = (start(0), start(2));
     Key::add(first, "anonymous", EVERYTHING);
     add(first, &users[0]);

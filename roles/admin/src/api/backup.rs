@@ -176,7 +176,8 @@ pub(crate) async fn restore(
     // The entries come last, after the keys that protect them.
     let mut commands = commands(node, backup)?;
     let effects = side_effects(&node.meta(), &commands, access.requires_keys);
-    keys::close_after_last_key(node, access, &mut commands);
+    let has_more_keys = call.params.boolean("moreKeys")?.unwrap_or_default();
+    keys::close_after_last_key(node, access, &mut commands, has_more_keys);
     let puts = ConfigCommand::put_all(entries, true);
     let write = |put| ConfigWrite::new(put, call.author(Protocol::Admin.as_str()), node.wall_ms());
     let writes = puts.into_iter().map(write).collect();

@@ -185,6 +185,7 @@ pub(super) fn close_after_last_key(
     node: &dyn AdminNode,
     access: &AccessPolicy,
     commands: &mut Vec<MetaCommand>,
+    has_more_keys: bool,
 ) {
     let everything = || vec![Pattern::from("*")];
     // No key of an operator has this creation time.
@@ -194,7 +195,7 @@ pub(super) fn close_after_last_key(
     let is_key = |it: &MetaCommand| matches!(it, MetaCommand::Put { data_info_id, .. } if AccessKey::is_key_id(data_info_id));
     let must_open = !access.requires_keys
         && !AccessKey::any_exists(&node.meta())
-        && commands.iter().filter(|it| is_key(it)).count() > 1;
+        && commands.iter().filter(|it| is_key(it)).count() > usize::from(!has_more_keys);
     if !must_open && AccessKey::find(&node.meta(), ANONYMOUS).as_ref() != Some(&open) {
         return;
     }
@@ -220,7 +221,9 @@ pub(super) fn close_after_last_key(
             other => keys.push(other),
         }
     }
-    keys.push(last);
+    if !has_more_keys || matches!(last, MetaCommand::Put { .. }) {
+        keys.push(last);
+    }
     commands.splice(..0, keys);
 }
 

@@ -118,8 +118,12 @@ impl NodeGuard {
             Credential::Password(name, given) if keys.is_provisional(name) => {
                 let claim = keys.provisional_claim(name, given);
                 let claim = claim.filter(|it| self.delay(address, it).is_zero())?;
-                let hash = lock(&self.passwords.cache).provisional_hash(&claim)?;
-                Some(Principal::key(name, keys.password_id(&hash)?))
+                let hash = lock(&self.passwords.cache).provisional_hash(&claim);
+                if hash.is_none() {
+                    // The result shows that no other client uses this password, even if it is never hashed.
+                    self.judge(address, &Attempt::of_password(&claim, false));
+                }
+                Some(Principal::key(name, keys.password_id(&hash?)?))
             }
             _ => None,
         }

@@ -77,11 +77,20 @@ fn an_early_login_holds_only_the_key_with_its_password() {
         (rotated(&created("q"), "p"), [true, true]),
         (rotated(&created("p"), "q"), [true, false]),
         (rotated(&created("p"), "p"), [true, false]),
+        (rotated(&rotated(&created("p"), "q"), "p"), [true, false]),
         (foreign("t", NOW_MS), [false, false]),
     ] {
         assert_eq!(outcome(&open, &token, key.clone()), expected, "{key:?}");
     }
     assert!(grant_of(&guard(&[("b", created("p"))]), &token).is_none());
+}
+
+#[test]
+fn a_publisher_without_an_owner_keeps_its_grace_period_if_a_key_has_a_password() {
+    let (before, after) = (guard(&[]), guard(&[("a", created("p"))]));
+    let change = KeyChange { before, after };
+
+    assert!(!change.ends_publisher(&RegisterId::new("p"), &service("shop")));
 }
 
 #[test]
