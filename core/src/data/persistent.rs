@@ -172,6 +172,16 @@ impl Data {
         health_of(self.persistent_claim(key)?)
     }
 
+    /// The health that this node's probes have last shown.
+    pub(crate) fn probed_health(&self, key: &InstanceKey) -> Option<bool> {
+        let instances = self
+            .state
+            .persistent
+            .services
+            .get(&ring_key(&key.service))?;
+        instances.get(&key.register_id)?.probed_health
+    }
+
     /// What a degraded list needs besides the last known list: the instances that are missing
     /// there, and those whose health this node's probes contradict.
     pub(crate) fn persistent_updates(
@@ -180,13 +190,18 @@ impl Data {
         last_known: Option<&Publishers>,
     ) -> Vec<Arc<Publisher>> {
         let updates = self.state.persistent.of(service).filter_map(|(id, known)| {
-            let is_healthy = match last_known.and_then(|it| it.find(id)) {
+            let listed = last_known.and_then(|it| it.find(id));
+            let is_healthy = match listed {
                 None => known.probed_health.unwrap_or(known.registered.is_healthy),
                 Some(listed) => known
                     .probed_health
                     .filter(|&it| is_persistent(listed) && Some(it) != health_of(listed))?,
             };
-            Some(Arc::new(claim_for(id, &known.registered, is_healthy)))
+            let mut claim = claim_for(id, &known.registered, is_healthy);
+            if let Some(listed) = listed {
+                claim.zone = Name::clone(&listed.zone);
+            }
+            Some(Arc::new(claim))
         });
         updates.collect()
     }
@@ -253,7 +268,7 @@ impl<T: Topology> PersistentWriter<'_, T> {
     ) -> bool {
         let state = &mut *self.0.state;
         let Some(claim) = state.persistent.get(service, id).and_then(|registered| {
-            next_claim(now, state.datums.get(service), id, registered, health)
+            next_claim::<T>(now, state.datums.get(service), id, registered, health)
         }) else {
             return false;
         };
@@ -294,7 +309,7 @@ impl<T: Topology> PersistentWriter<'_, T> {
 }
 
 /// The claim that the owner must write for an instance, unless the datum has it.
-fn next_claim(
+fn next_claim<T: Topology>(
     now: Now,
     datum: Option<&Datum>,
     id: &RegisterId,
@@ -310,6 +325,10 @@ fn next_claim(
     let Some((datum, newest)) = datum.zip(newest) else {
         return Some(claim);
     };
+    if T::IS_CLUSTER && !registered.has_own_zone {
+        // An owner in another zone must not take the instance away from its subscribers.
+        claim.zone = Name::clone(&newest.zone);
+    }
     if !newest.looks_the_same_as(&claim) || datum.find(id).is_none() {
         // An owner that merges several copies finds the later health by its precedence.
         claim.precedence = claim.precedence.max(newest.precedence.lowest_superseding());

@@ -190,8 +190,15 @@ impl<O: Observer> StoredHandler<'_, O> {
             InstanceChange::Removed(Cause::Deregistered) => data.persistent_claim(key).cloned(),
             _ => None,
         };
+        let is_repeat =
+            matches!(change, InstanceChange::Health(it, _) if data.probed_health(key) == Some(it));
         let is_written = data.change_persistent(*now, key, change);
-        session.on_persistent_changed(&key.service, deregistered.as_deref().filter(|_| is_written));
+        if !is_repeat {
+            session.on_persistent_changed(
+                &key.service,
+                deregistered.as_deref().filter(|_| is_written),
+            );
+        }
         is_written
     }
 }

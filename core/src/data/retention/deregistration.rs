@@ -86,6 +86,18 @@ impl Deregistration {
             .is_none_or(|it| it.claims_to(&self.id).next().is_none())
     }
 
+    /// The claims that may be from before it. A persistent instance at the same address stays.
+    fn older_claims<T: Topology>(&self, writer: &ShardWriter<'_, T>) -> Vec<(Holder, Precedence)> {
+        let is_unclaimed = self.precedence == Precedence::UNCLAIMED;
+        let datum = writer.state.datums.get(&self.service).into_iter();
+        datum
+            .flat_map(|it| it.claims_to(&self.id))
+            .filter(|it| it.holder != Holder::OWNER)
+            .filter(|it| is_unclaimed || it.precedence.timestamp <= self.latest_timestamp())
+            .map(|it| (it.holder, it.precedence))
+            .collect()
+    }
+
     /// Removes the claims of sessions that are down. Any other session knows its connections, and decides itself.
     pub(in crate::data) fn end_older_claims<T: Topology>(
         self,
@@ -94,18 +106,11 @@ impl Deregistration {
         sender: NodeCore,
         out: &mut Vec<Effect>,
     ) {
-        let datum = writer.state.datums.get(&self.service).into_iter();
-        let claims = datum
-            .flat_map(|it| it.claims_to(&self.id))
-            .filter(|it| it.holder != Holder::OWNER);
         let is_unclaimed = self.precedence == Precedence::UNCLAIMED;
-        let latest = self.latest_timestamp();
-        let older = claims.filter(|it| is_unclaimed || it.precedence.timestamp <= latest);
-        let older = Vec::from_iter(older.map(|it| (it.holder, it.precedence)));
         if T::IS_CLUSTER && is_unclaimed {
             self.hide_claims_before(now.wall_ms, writer, now);
         }
-        for (holder, precedence) in older {
+        for (holder, precedence) in self.older_claims(writer) {
             let (data_info_id, register_id) = (self.service.clone(), self.id.clone());
             let claim = DeregisteredClaim {
                 service: self.service.clone(),

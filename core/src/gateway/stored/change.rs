@@ -18,7 +18,9 @@ pub(crate) struct RegisteredInstance {
     /// Its text.
     pub(crate) boxes: Boxes,
     pub(crate) zone: Name,
-    /// The health in that text.
+    /// Its cluster determines that zone, which is otherwise this node's.
+    pub(crate) has_own_zone: bool,
+    /// The health in its text.
     pub(crate) is_healthy: bool,
     /// It has an IP address. An instance with a host name always has its registered health.
     pub(crate) can_be_probed: bool,

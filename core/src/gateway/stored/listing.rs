@@ -208,8 +208,8 @@ impl StoredListing {
             };
             let settings = self.settings.get(&listed.key.service);
             let has_started = listed.on_due(id, settings, policy, &mut self.effects);
-            // An instance that is not probed has its registered health.
-            if !has_started {
+            // An instance that no node may probe has its registered health.
+            if !has_started && !listed.is_local_to_another_node() {
                 listed.probes = Some(ProbeHealth::default());
                 let (is_healthy, cause) = (listed.instance().healthy, Cause::Registered);
                 self.changes.push((
@@ -294,6 +294,7 @@ impl StoredListing {
         let registered = RegisteredInstance {
             boxes: [instance.to_string().as_str()].into_iter().collect(),
             zone: zone.map_or_else(|| Name::clone(&self.options.zone), Name::from),
+            has_own_zone: zone.is_some(),
             is_healthy: instance.healthy,
             can_be_probed: address_of(instance).is_some(),
         };
@@ -383,6 +384,12 @@ impl StoredListing {
 impl ListedInstance {
     fn instance(&self) -> &Instance {
         &self.record.persistent.instance
+    }
+
+    /// Whether only a node on another host may probe it.
+    fn is_local_to_another_node(&self) -> bool {
+        let author = self.record.author.as_ref();
+        self.skipped == Some(SkipReason::NotLocal) && author.is_some_and(|it| it.local_to.is_some())
     }
 
     fn has_changed_cluster(&self, meta: &MetaState) -> bool {

@@ -402,17 +402,13 @@ fn loopback_gets_a_request_only_if_registrant_and_author_are_on_this_host() {
     node.store(&local_to(1), &http_check("/a"));
     let expected = [
         "healthy true",
-        "healthy true",
         "probe 127.0.0.1:1/a",
         "skip 127.0.0.1:2",
         "skip 127.0.0.1:3",
     ];
     assert_eq!(node.round(), expected);
     node.store(&Author::default(), &http_check("/a"));
-    assert_eq!(
-        node.round(),
-        ["healthy true", "healthy true", "probe 127.0.0.1:1"]
-    );
+    assert_eq!(node.round(), ["healthy true", "probe 127.0.0.1:1"]);
 }
 
 #[test]

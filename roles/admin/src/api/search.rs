@@ -4,11 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use rollcall_base::http::reply::{self, ApiError};
+use rollcall_core::gateway::stored::Author;
 use rollcall_core::meta::cluster::NodeRecord;
-use rollcall_core::model::names::Name;
+use rollcall_core::model::names::{DataInfoId, Name};
 use rollcall_core::query::ConnectionRow;
 use rollcall_io::http::HttpResponse;
 use serde::Serialize;
@@ -78,6 +80,11 @@ async fn registrations(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespo
             };
             let has_node = table != ScanTable::Listed && !name.is_empty();
             row.node = has_node.then(|| name.to_string());
+            if !has_node && row.client.parse::<SocketAddr>() == Ok(Author::ADDRESS) {
+                // A persistent instance has no session.
+                let service = DataInfoId::new(&row.service, &row.instance_id, &row.group);
+                row.node = owner_name(node, &service);
+            }
             let names = [&row.service, &row.instance_id, &row.group, &row.client];
             if let Entry::Vacant(entry) = found.entry((row.kind, names.map(String::clone), alias)) {
                 budget.add(2 * row.bytes())?;
@@ -91,6 +98,11 @@ async fn registrations(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpRespo
         registrations: found.into_values().collect(),
         silent: labels(&scan.into_silent()),
     }))
+}
+
+fn owner_name(node: &dyn AdminNode, service: &DataInfoId) -> Option<String> {
+    let (_, row) = node.slot_of(service)?;
+    node.cluster()?.name_of(row.owner).map(ToString::to_string)
 }
 
 /// `/api/clients?address=`: the connections of all session nodes.
