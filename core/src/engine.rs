@@ -447,18 +447,11 @@ fn route_session_effect(
             connect_id,
             reply_to,
             response,
-        } => output.clients.push(ClientEffect::Response {
-            connect_id,
-            reply_to,
-            response,
-        }),
+        } => output.respond(connect_id, reply_to, response),
         Effect::Push {
             connect_id,
             request_id,
-        } => output.clients.push(ClientEffect::Push {
-            connect_id,
-            request_id,
-        }),
+        } => output.push(connect_id, request_id),
         Effect::BarrierPassed(number, result) => output.barriers.push((number, result)),
         Effect::Resume(connect_id) => output.clients.push(ClientEffect::Resume(connect_id)),
         Effect::Close(connect_id) => output.clients.push(ClientEffect::Close(connect_id)),

@@ -159,6 +159,9 @@ fn a_persistent_instance_changes_its_cluster_and_keeps_its_override() {
         let hosts = client.hosts();
         hosts.len() == 1 && hosts[0]["clusterName"] == "west" && hosts[0]["weight"] == 3.0
     });
+    let path = "/nacos/v2/ns/client/service/publisher/list?serviceName=shop";
+    let publishers = http::get(node.addresses.session, path).json();
+    assert_eq!(publishers["data"][0]["cluster"], "west", "{publishers}");
     client.ok("DELETE", "instance", &at("north"));
     eventually("the instance is gone", || client.hosts().is_empty());
 }

@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use rollcall_base::http::params::canonical;
 use rollcall_base::http::reply::ApiError;
+use rollcall_core::gateway::stored::Author;
 use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::query::{
     ConnectionRow, PageCursor, PublisherRow, Query, Selection, SubscriberRow,
 };
@@ -50,15 +52,7 @@ pub(crate) async fn show(
             (NacosView::Cluster, _) => out.value(&members).await,
             (NacosView::Current, _) => current(out).await?,
             (NacosView::PublishedBy | NacosView::PublishersOf, ClientScope::Selected(of)) => {
-                let names = ClientNames::of(out, &of).await?;
-                let query = |after| Query::Publishers {
-                    selection: of.clone(),
-                    after,
-                };
-                let write = async |out: &mut JsonStream, row: PublisherRow| {
-                    out.value(&names.publisher(view, &row)).await;
-                };
-                out.list(query, write).await?;
+                publishers(out, view, &of).await?;
             }
             (NacosView::SubscribedBy | NacosView::SubscribersOf, ClientScope::Selected(of)) => {
                 let names = ClientNames::of(out, &of).await?;
@@ -78,6 +72,46 @@ pub(crate) async fn show(
         Ok(())
     })
     .await
+}
+
+/// Writes the publishers of this node's clients, and the persistent instances of a service that it owns.
+async fn publishers(
+    out: &mut JsonStream,
+    view: NacosView,
+    of: &Selection,
+) -> Result<(), QueryError> {
+    let names = ClientNames::of(out, of).await?;
+    let write = async |out: &mut JsonStream, row: PublisherRow| {
+        out.value(&names.publisher(view, &row)).await;
+    };
+    let registered = |after| Query::Publishers {
+        selection: of.clone(),
+        after,
+    };
+    let listed = |after| Query::StoredPublishers {
+        selection: of.clone(),
+        after,
+    };
+    let has_client = |row: &PublisherRow| !is_persistent(row);
+    out.raw("[").await;
+    let count = out
+        .filtered_rows("", registered, has_client, &write)
+        .await?;
+    if let Selection::DataInfoId(service) = of
+        && out.node.slot_of(service).map(|(_, row)| row.owner)
+            == out.node.cluster().map(|it| it.node)
+    {
+        let separator = if count == 0 { "" } else { "," };
+        out.filtered_rows(separator, listed, is_persistent, &write)
+            .await?;
+    }
+    out.raw("]").await;
+    Ok(())
+}
+
+fn is_persistent(row: &PublisherRow) -> bool {
+    let mut instances = row.boxes.iter().filter_map(|text| Instance::parse(text));
+    row.registration.address == Author::ADDRESS && instances.any(|it| !it.ephemeral)
 }
 
 /// The clients that a request is about.
