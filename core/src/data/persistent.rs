@@ -46,6 +46,12 @@ impl PersistentInstances {
         instances.map(|(id, known)| (id, &**known))
     }
 
+    /// Whether a copy of a service has all its registered instances.
+    pub(super) fn are_all_in(&self, service: &DataInfoId, copy: Option<&Datum>) -> bool {
+        self.of(service)
+            .all(|(id, _)| copy.is_some_and(|it| it.find(id).is_some()))
+    }
+
     fn get(&self, service: &DataInfoId, id: &RegisterId) -> Option<&RegisteredInstance> {
         Some(&self.services.get(&ring_key(service))?.get(id)?.registered)
     }

@@ -52,7 +52,7 @@ impl<'a> CopySources<'a> {
     /// The best remaining node for a slot.
     pub(crate) fn choose(&self, now: Instant, slot: Slot, row: &SlotRow) -> Option<NodeId> {
         let timeouts = self.timeouts.borrow();
-        // Every other copy of some slot has had its longer attempt before that.
+        // A node gets its last attempt only when the other copies of a slot are as late, so the read ends.
         if timeouts
             .values()
             .any(|&count| count >= limits::READ_ATTEMPT_TIMEOUTS.len())
@@ -78,9 +78,22 @@ impl<'a> CopySources<'a> {
         slots: impl IntoIterator<Item = Slot>,
     ) -> Option<BTreeMap<NodeId, BTreeSet<Slot>>> {
         let now = self.node.monotonic();
+        // The usual case needs no ranking for each of thousands of slots.
+        let are_owners_best = !self.is_isolated
+            && self.excluded.is_empty()
+            && self.timeouts.borrow().is_empty()
+            && table
+                .nodes()
+                .iter()
+                .all(|it| self.node.late_peers().late_at(now, it.id).is_none());
         let mut assigned: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for slot in slots {
-            let source = self.choose(now, slot, table.find_row(slot)?)?;
+            let row = table.find_row(slot)?;
+            let source = if are_owners_best {
+                row.owner
+            } else {
+                self.choose(now, slot, row)?
+            };
             assigned.entry(source).or_default().push(slot);
         }
         Some(

@@ -52,6 +52,7 @@ impl AdminPeerQuery {
     /// The lowest link protocol that has this query.
     pub fn protocol(&self) -> u8 {
         match self {
+            Self::Overrides(OverrideQuery::ReplicatedPublishers(..)) => 9,
             Self::Console(Survey::Listeners(_)) => 8,
             Self::Catalog(CatalogPeerQuery::Names(_)) => 7,
             Self::Overrides(_) => 3,
@@ -118,12 +119,14 @@ pub enum OverrideQuery {
     /// To the owner of a service: who has registered an address, and whether this many bytes of
     /// metadata can be added to its instances.
     Occupancy(DataInfoId, InstanceAddress, usize),
-    /// To a node with a copy of a service: its publishers, or those of one address.
+    /// To the owner of a service: its publishers, or those of one address.
     Publishers(DataInfoId, Option<InstanceAddress>),
     /// To the leader: the version of a stored value. Only earlier releases ask this.
     Version(DataInfoId),
     /// To the owner of a service: whether its list has room for an instance of this size.
     Room(DataInfoId, usize),
+    /// Like `Publishers`, to a replica. Earlier releases would answer that query from an incomplete copy.
+    ReplicatedPublishers(DataInfoId, Option<InstanceAddress>),
 }
 
 /// What a node asks others in order to answer SOFARegistry's operator API.

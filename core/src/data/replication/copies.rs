@@ -28,12 +28,24 @@ pub(super) fn usable_copy(
     let version = datum.map_or(DatumVersion::UNKNOWN, Datum::version);
     // An owner whose first replica is silent may have been replaced. Its own changes would then outrank
     // the lists of its successor.
-    let owned = cluster.owned(cluster.table.slot_of(&service));
+    let slot = cluster.table.slot_of(&service);
+    let owned = cluster.owned(slot);
     if owned.is_some_and(|it| version > it.replicated_version) {
         return None;
     }
+    // Any other node may have missed a confirmed registration, and an empty list does the most harm.
+    let has_all_confirmed = cluster.table.row(slot).first_replica == Some(cluster.identity.me.node)
+        || owned.is_some_and(|it| !it.is_complete());
+    let is_empty = datum.is_none_or(|it| it.publishers().is_empty());
+    if is_empty && !has_all_confirmed {
+        return None;
+    }
+    // The write of a persistent instance succeeds without its owner.
+    if !state.persistent.are_all_in(&service, datum) {
+        return None;
+    }
     let is_recovering = state.retention.withheld.is_some() || now < cluster.owners_withhold_until;
-    if is_recovering && datum.is_none_or(|it| it.awaited_count > 0 || it.publishers().is_empty()) {
+    if is_recovering && (is_empty || datum.is_some_and(|it| it.awaited_count > 0)) {
         return None;
     }
     Some(VisibleList {

@@ -29,6 +29,8 @@ peer_queries! {
         = Overrides(OverrideQuery::Occupancy(of, at, bytes));
     PublishersAt(of: DataInfoId, at: Option<InstanceAddress>)
         -> bincode(Result<Vec<Arc<Publisher>>, Refusal>) = Overrides(OverrideQuery::Publishers(of, at));
+    ReplicatedAt(of: DataInfoId, at: Option<InstanceAddress>)
+        -> bincode(Result<Vec<Arc<Publisher>>, Refusal>) = Overrides(OverrideQuery::ReplicatedPublishers(of, at));
     Room(of: DataInfoId, bytes: usize) -> bincode(bool) = Overrides(OverrideQuery::Room(of, bytes));
     Digests(of: DataInfoId) -> json(BTreeMap<String, Digest>) = Datum(of);
 }
@@ -87,39 +89,50 @@ async fn from_any_copy(
         let source = sources
             .choose(node.monotonic(), slot, &row)
             .ok_or_else(|| unavailable("no node with a copy responded"))?;
-        let result = if sources.is_local(source) {
-            from_local_copy(node, service, address).await
-        } else {
-            match sources
+        let response = if sources.is_local(source) {
+            Ok(from_own_copy(node, service, address).await)
+        } else if source == row.owner {
+            sources
                 .ask(source, PublishersAt(service.clone(), address.cloned()))
                 .await
-            {
-                Ok(answer) => answer,
-                Err(PeerError::TimedOut) => continue,
-                Err(_) if source == row.owner => {
-                    from_digest(sources.ask(source, Digests(service.clone())).await)
-                }
-                Err(_) => Err(unavailable("its node did not respond")),
+        } else {
+            sources
+                .ask(source, ReplicatedAt(service.clone(), address.cloned()))
+                .await
+        };
+        let result = match response {
+            Ok(result) => result,
+            Err(PeerError::TimedOut) => continue,
+            Err(_) if source == row.owner => {
+                from_digest(sources.ask(source, Digests(service.clone())).await)
             }
+            Err(_) => Err(unavailable("its node did not respond")),
         };
         match result {
             Err(refusal) if refusal.kind == RefusalKind::Unavailable => {
-                sources.exclude(source, [slot])
+                sources.exclude(source, [slot]);
             }
             result => return result,
         }
     }
-    from_local_copy(node, service, address).await
+    from_own_copy(node, service, address).await
 }
 
-async fn from_local_copy(
+async fn from_own_copy(
     node: &dyn AdminNode,
     service: &DataInfoId,
     address: Option<&InstanceAddress>,
 ) -> Result<Vec<Arc<Publisher>>, Refusal> {
     let listed = local(node, service, address, 0).await?;
-    // An isolated node also serves the lists that it has saved.
-    if listed.is_complete || node.facts().is_isolated {
+    // An isolated node also serves its own clients the lists that it has saved.
+    if node.facts().is_isolated {
+        return Ok(listed.publishers);
+    }
+    if_whole(listed)
+}
+
+fn if_whole(listed: ListedPublishers) -> Result<Vec<Arc<Publisher>>, Refusal> {
+    if listed.is_complete {
         Ok(listed.publishers)
     } else {
         Err(unavailable("the service is moving to another node"))
@@ -167,9 +180,10 @@ pub(crate) async fn answer(node: &dyn AdminNode, query: OverrideQuery) -> Vec<u8
         OverrideQuery::Occupancy(service, address, metadata_bytes) => {
             encode(&local_occupancy(node, &service, &address, metadata_bytes).await)
         }
-        OverrideQuery::Publishers(service, address) => {
-            let publishers = from_local_copy(node, &service, address.as_ref()).await;
-            encode(&publishers.and_then(within_peer_limit))
+        OverrideQuery::Publishers(service, address)
+        | OverrideQuery::ReplicatedPublishers(service, address) => {
+            let listed = local(node, &service, address.as_ref(), 0).await;
+            encode(&listed.and_then(if_whole).and_then(within_peer_limit))
         }
         OverrideQuery::Room(service, bytes) => encode(&has_local_room(node, &service, bytes).await),
         OverrideQuery::Version(id) => encode(&node.meta().provided(&id).map(|it| it.version)),

@@ -98,3 +98,17 @@ fn an_owner_without_its_first_replica_answers_only_with_a_replicated_list() {
         assert_eq!(cluster.history(reader).len(), list_count, "{id}");
     }
 }
+
+#[test]
+fn only_the_first_replica_answers_that_a_service_is_empty() {
+    for (node, list_count) in [(A, 0), (C, 1)] {
+        let (mut cluster, provider) = published(true);
+        cluster.unpublish(provider, "p", 2);
+        cluster.cut(node);
+        let reader = cluster.subscribe(node);
+
+        read(&mut cluster, node, Some(Fallback::AnyCopy));
+
+        assert_eq!(cluster.history(reader).len(), list_count);
+    }
+}
