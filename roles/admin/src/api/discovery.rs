@@ -44,6 +44,9 @@ pub(crate) fn servers_json(node: &dyn AdminNode, call: &ApiCall) -> Result<HttpR
 }
 
 /// `/api/servers/queryWithWeight`: `host:port?weight=connections`; 6.x clients prefer the lower weight.
+///
+/// They compare servers in pairs, and never try one that outweighs all others, even if those are
+/// unreachable. The two busiest ready servers therefore get the same weight.
 pub(crate) async fn servers_with_weight(
     node: &dyn AdminNode,
     call: &ApiCall,
@@ -52,10 +55,18 @@ pub(crate) async fn servers_with_weight(
     // Clients need the other servers most when a core of this one does not respond.
     let local_count = gather::counts(node).await.map_or(0, |it| it.connections);
     let count = |server: &SessionServer| server.connections.unwrap_or(local_count);
-    let highest = servers.iter().map(count).max().unwrap_or_default();
+    let mut counts = Vec::from_iter(servers.iter().filter(|it| it.is_ready).map(count));
+    counts.sort_unstable();
+    let highest = counts
+        .iter()
+        .rev()
+        .take(2)
+        .min()
+        .copied()
+        .unwrap_or(local_count);
     let weighted = servers.iter().map(|server| {
         let weight = if server.is_ready {
-            count(server)
+            count(server).min(highest)
         } else {
             highest.saturating_add(1)
         };

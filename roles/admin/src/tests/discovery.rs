@@ -106,6 +106,19 @@ fn a_zone_has_its_own_servers_and_without_any_all() {
 }
 
 #[test]
+fn no_ready_server_outweighs_all_others() {
+    let node = golden();
+    node.facts.borrow_mut().peers = vec![other("10.0.0.2", "DEFAULT_ZONE")];
+
+    let weighted = TestPort::of(&node, SESSION).get("/api/servers/queryWithWeight");
+
+    assert_eq!(
+        weighted.body,
+        "127.0.0.1:9600?weight=1;10.0.0.2:9700?weight=1"
+    );
+}
+
+#[test]
 fn underloaded_servers_are_listed_with_one_fallback() {
     let node = golden();
     let zone = "DEFAULT_ZONE";
