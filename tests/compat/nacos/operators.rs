@@ -72,8 +72,11 @@ fn operators_list_and_reconnect_clients_and_no_list_shrinks() {
         assert_eq!(ask(&node, "GET", &away).body, "success");
     }
 
+    // The id of a closed connection loses its timestamp, so only the address identifies it.
+    let address = |id: &serde_json::Value| Some(id.as_str()?.split_once('_')?.1.to_owned());
+    let before: Vec<_> = before.iter().map(address).collect();
     eventually("both clients reconnect", || {
-        publishers().len() == 2 && publishers().all(|client| !before.contains(&client))
+        publishers().len() == 2 && publishers().all(|client| !before.contains(&address(&client)))
     });
     let seen = observer.peek("sees");
     assert_eq!(seen["DEFAULT"].len(), 2);

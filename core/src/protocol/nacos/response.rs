@@ -4,9 +4,6 @@
 //! The fields that all messages have are written as constant text, which takes a fraction of the
 //! time of serializing them.
 
-#[cfg(test)]
-mod field_tests;
-
 use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -244,6 +241,8 @@ fn open_service(text: &mut Vec<u8>, service: Bytes, sdk: Sdk) -> Bytes {
 
 #[cfg(test)]
 mod tests {
+    mod fields;
+
     use prost::Message as _;
 
     use super::*;

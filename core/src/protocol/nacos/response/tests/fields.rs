@@ -6,14 +6,15 @@ use bytes::Bytes;
 use prost::Message as _;
 use serde_json::{Value, json};
 
-use super::*;
 use crate::model::names::DataInfoId;
 use crate::model::publisher::Publisher;
 use crate::protocol::nacos::config::ConfigName;
 use crate::protocol::nacos::config::response::{self as config, ConfigResponseKind, QueriedConfig};
 use crate::protocol::nacos::payload::Payload;
+use crate::protocol::nacos::response::{NacosResponse, abilities, liveness_probe, notify};
+use crate::protocol::nacos::sdk::Sdk;
 use crate::protocol::nacos::service_info::{HostEntry, HostList};
-use crate::protocol::nacos::{InstanceFilter, Visibility};
+use crate::protocol::nacos::{GrpcMessage, InstanceFilter, Visibility};
 
 const ID: &str = "7";
 
