@@ -14,6 +14,8 @@ use super::catalog::{PASSWORD, PROTECTED_SERVICES, SETTINGS, Sdk};
 use super::site::Site;
 use super::warnings::Warnings;
 
+/// The start of a whole fleet can load the host enough for a call to time out.
+const START_ATTEMPTS: usize = 5;
 const ROUTES: &str = "routes";
 /// With their default timeouts, the HTTP SDKs wait so long for a frozen node that their instances expire.
 const HTTP_TIMEOUT_MS: u32 = 3_000;
@@ -51,7 +53,8 @@ impl Application {
         };
         application.connect(site);
         for service in sdk.services() {
-            assert_eq!(application.publish(service), Ok(()), "{}", sdk.name);
+            let is_registered = (0..START_ATTEMPTS).any(|_| application.publish(service).is_ok());
+            assert!(is_registered, "{} cannot register {service}", sdk.name);
             let fields = json!({"name": service, "dataId": service, "scope": "dataCenter", "healthyOnly": true});
             application.client.command("subscribe", fields);
         }

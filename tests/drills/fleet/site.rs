@@ -29,7 +29,8 @@ pub(crate) struct Site {
     pub(crate) nodes: Vec<Rollcall>,
     /// The node that the operator uses. A step that takes it down must choose another.
     pub(crate) contact: usize,
-    has_keys: bool,
+    /// `NAME:SECRET`, once keys exist. The admin token cannot register instances then.
+    operator_key: Option<String>,
     folder: PathBuf,
     network: Network,
     _cluster: Cluster,
@@ -59,7 +60,7 @@ impl Site {
         let site = Self {
             nodes,
             contact: 0,
-            has_keys: false,
+            operator_key: None,
             folder: folder.to_owned(),
             network,
             _cluster: cluster,
@@ -86,7 +87,7 @@ impl Site {
 
     /// Turns logins on in the order of the manual, unless they are on.
     pub(crate) fn require_logins(&mut self) {
-        if self.has_keys {
+        if self.operator_key.is_some() {
             return;
         }
         self.admin("access add-key anonymous --publish * --subscribe * --read-config *")
@@ -96,7 +97,11 @@ impl Site {
             "access add-key anonymous --publish open-* --subscribe open-*,{SETTINGS}"
         ))
         .ok();
-        self.has_keys = true;
+        let added = self
+            .admin("access add-key operator --may administer --publish * --write-config *")
+            .ok();
+        let secret = added.split_whitespace().last().expect("a secret");
+        self.operator_key = Some(format!("operator:{secret}"));
     }
 
     fn add_application_keys(&self) {
@@ -168,11 +173,11 @@ impl Site {
     pub(super) fn publish_settings(&self, round: u32) {
         let node = &self.nodes[self.contact];
         let entry = format!("dataId={SETTINGS}&group=DEFAULT_GROUP&content={round}");
-        send(node.nacos(), "POST", "/nacos/v1/cs/configs", FORM, &entry);
+        self.send(node.nacos(), "POST", "/nacos/v1/cs/configs", FORM, &entry);
         let data = json!({
             "dataId": SETTINGS, "group": "DEFAULT_GROUP", "instanceId": "DEFAULT_INSTANCE_ID", "version": round + 1, "data": round.to_string(),
         });
-        send(
+        self.send(
             node.addresses.meta,
             "POST",
             "/persistentData/put",
@@ -185,7 +190,21 @@ impl Site {
         let (ip, port) = address.split_once(':').expect("an address");
         let path =
             format!("/nacos/v1/ns/instance?serviceName={service}&ip={ip}&port={port}&{parameters}");
-        send(self.nodes[self.contact].nacos(), method, &path, FORM, "");
+        self.send(self.nodes[self.contact].nacos(), method, &path, FORM, "");
+    }
+
+    /// Sends a request of the operator, and repeats it after a server error.
+    fn send(&self, server: SocketAddr, method: &str, path: &str, content_type: &str, body: &str) {
+        let token = self.operator_key.as_deref().unwrap_or(ADMIN_TOKEN);
+        let headers = format!("Authorization: Bearer {token}\r\nContent-Type: {content_type}\r\n");
+        eventually(&format!("{method} {path} succeeds"), || {
+            let reply = http::send(server, method, path, &headers, body);
+            assert!(
+                matches!(reply.status, 200 | 500..),
+                "{method} {path}: {reply:?}"
+            );
+            reply.status == 200
+        });
     }
 }
 
@@ -203,20 +222,6 @@ impl Drop for Site {
 fn key_names() -> impl Iterator<Item = &'static str> {
     let sdks = SDKS.iter().chain([&VICTIM]);
     sdks.filter(|it| it.kind.is_nacos()).map(|it| it.name)
-}
-
-/// Sends a request of the operator, and repeats it after a server error.
-fn send(server: SocketAddr, method: &str, path: &str, content_type: &str, body: &str) {
-    let headers =
-        format!("Authorization: Bearer {ADMIN_TOKEN}\r\nContent-Type: {content_type}\r\n");
-    eventually(&format!("{method} {path} succeeds"), || {
-        let reply = http::send(server, method, path, &headers, body);
-        assert!(
-            matches!(reply.status, 200 | 500..),
-            "{method} {path}: {reply:?}"
-        );
-        reply.status == 200
-    });
 }
 
 fn write_new_boot_id(folder: &Path) {

@@ -1,6 +1,7 @@
 package rollcall;
 
 import com.alibaba.cloud.nacos.NacosServiceManager;
+import com.alibaba.nacos.api.exception.NacosException;
 import com.google.gson.JsonObject;
 import java.io.IOException;
 import org.springframework.boot.Banner;
@@ -28,6 +29,10 @@ public final class GatewayDriver extends NacosDriver {
     boolean perform(JsonObject command) {
         switch (text(command, "do")) {
             case "connect" -> start(servers(command));
+            case "subscribe" -> {
+                super.perform(command);
+                reportCachedList(command);
+            }
             case "keep_calling" -> {
                 caller = new Caller(text(command, "name"), values(command));
                 caller.begin(CALL_INTERVAL_MS);
@@ -56,6 +61,15 @@ public final class GatewayDriver extends NacosDriver {
                 .run();
         naming = context.getBean(NacosServiceManager.class).getNamingService();
         url = "http://127.0.0.1:" + context.getEnvironment().getProperty("local.server.port");
+    }
+
+    /** If the gateway has already subscribed to the service, its SDK may not pass the current list to a second listener. */
+    private void reportCachedList(JsonObject command) {
+        try {
+            say(list("data", text(command, "name"), naming.selectInstances(text(command, "dataId"), true)));
+        } catch (NacosException e) {
+            throw new IllegalStateException(e);
+        }
     }
 
     /** Calls each service in turn through the gateway. */
