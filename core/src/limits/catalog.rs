@@ -23,9 +23,9 @@ pub const READ_ATTEMPT_TIMEOUTS: [Duration; 3] = [
 ];
 /// How long other reads prefer other nodes after such a timeout. It outlasts a failover.
 pub const LATE_PEER_TTL: Duration = Duration::from_secs(3);
-/// If a relayed request is unanswered for this long, the next one takes another relay. It is shorter
-/// than the first attempt of a read.
-pub const RELAY_LATE_AFTER: Duration = Duration::from_millis(400);
+/// A relay is probed if a read through it is unanswered for this long, and has as long again to respond.
+/// Both fit into the first attempt of the read.
+pub const RELAY_LATE_AFTER: Duration = Duration::from_millis(200);
 /// How often a read that waits checks again.
 pub const CATALOG_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a read occupies the control executor before other tasks run.

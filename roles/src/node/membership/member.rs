@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use rollcall_admin::{LatePeers, SlotFacts};
+use rollcall_admin::SlotFacts;
 use rollcall_base::runtime::systemd;
 use rollcall_core::cluster::slots::TableVersion;
 use rollcall_core::limits;
@@ -44,8 +44,6 @@ pub(crate) struct ClusterMember {
     pub(super) machine: RefCell<Membership>,
     pub(super) local: Arc<LinkEndpoint>,
     pub(super) links: Links,
-    /// The relays through which a request has recently been slow.
-    pub(super) late_relays: LatePeers,
     pub(super) node: LocalNode,
     pub(super) sources: ConsensusSources,
     /// Used if the node is, or becomes, a meta node.
@@ -73,7 +71,6 @@ impl ClusterMember {
             clients: ClientCounts::new(options.machine.me().id, options.balance_after),
             machine: RefCell::new(options.machine),
             links,
-            late_relays: LatePeers::default(),
             node,
             sources: ConsensusSources::default(),
             raft_options: options.raft_options,

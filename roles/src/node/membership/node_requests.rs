@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 use rollcall_admin::api::peer_queries;
-use rollcall_admin::{AdminPeerQuery, PeerError, Pending};
+use rollcall_admin::{AdminPeerQuery, LatePeers, PeerError, Pending};
 use rollcall_base::runtime::messages::ForwardedRequest;
 use rollcall_core::gateway::probes::NodePorts;
 use rollcall_core::gateway::stored::OWNER_LISTING_PROTOCOL;
@@ -84,6 +84,18 @@ impl NodeRequestKind {
             Self::Applied(_) => OWNER_LISTING_PROTOCOL,
             _ => 1,
         }
+    }
+
+    /// Whether the request changes nothing, and a client may be waiting for it.
+    fn is_client_read(&self) -> bool {
+        matches!(
+            self,
+            Self::AdminQuery(
+                AdminPeerQuery::Catalog(_)
+                    | AdminPeerQuery::Named(_)
+                    | AdminPeerQuery::Overrides(_)
+            )
+        )
     }
 
     fn timeout(&self) -> Duration {
@@ -262,31 +274,51 @@ impl ClusterMember {
         Box::pin(async move { response.await.unwrap_or(Err(PeerError::Unreachable)) })
     }
 
-    /// Prefers the leader. A frozen relay keeps its link for seconds, so a late one is avoided.
+    /// A frozen relay keeps its link for seconds, so the read of a client is repeated through another one.
     async fn send_via_relay(&self, request: &NodeRequest) -> Result<Vec<u8>, PeerError> {
+        let node = self.node.admin.upgrade().ok_or(PeerError::Unreachable)?;
+        let late_peers = node.late_peers();
+        let mut relays = self.relays(late_peers).into_iter().peekable();
+        while let Some(relay) = relays.next() {
+            let mut response = pin!(self.send_request(relay, request));
+            if let Some(response) = rt::timeout(limits::RELAY_LATE_AFTER, &mut response).await {
+                return response;
+            }
+            let is_prompt = |&next: &NodeId| late_peers.late_at(Clock::monotonic(), next).is_none();
+            let may_repeat = request.kind.is_client_read() && relays.peek().is_some_and(is_prompt);
+            if !may_repeat || self.is_responding(relay).await {
+                return response.await;
+            }
+            late_peers.insert(Clock::monotonic(), relay);
+        }
+        Err(PeerError::Unreachable)
+    }
+
+    /// The connected nodes, best relay first. Only meta nodes have links to all others.
+    fn relays(&self, late_peers: &LatePeers) -> Vec<NodeId> {
         let now = Clock::monotonic();
         let leader = self.leader();
-        let rank = |&relay: &NodeId| {
-            // Only meta nodes have links to all others.
+        let mut relays = self.links.nodes();
+        relays.sort_by_key(|&relay| {
             let is_meta = self.state().node(relay).is_some_and(|it| it.roles.meta);
             (
                 !is_meta,
-                self.late_relays.late_at(now, relay),
+                late_peers.late_at(now, relay),
                 Some(relay) != leader,
             )
+        });
+        relays
+    }
+
+    /// Distinguishes a silent relay from a silent target, with a request that costs the relay little.
+    async fn is_responding(&self, relay: NodeId) -> bool {
+        let probe = NodeRequest {
+            target: relay,
+            kind: NodeRequestKind::Clients,
         };
-        let relay = self
-            .links
-            .nodes()
-            .into_iter()
-            .min_by_key(rank)
-            .ok_or(PeerError::Unreachable)?;
-        let mut response = pin!(self.send_request(relay, request));
-        if let Some(response) = rt::timeout(limits::RELAY_LATE_AFTER, &mut response).await {
-            return response;
-        }
-        self.late_relays.insert(Clock::monotonic(), relay);
-        response.await
+        rt::timeout(limits::RELAY_LATE_AFTER, self.send_request(relay, &probe))
+            .await
+            .is_some()
     }
 
     async fn send_request(
