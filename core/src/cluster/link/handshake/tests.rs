@@ -227,8 +227,8 @@ fn each_invalid_peer_is_refused_with_its_reason() {
     };
 
     let newer = ProtocolRange {
-        lowest: 9,
-        highest: 9,
+        lowest: ProtocolRange::SUPPORTED.highest + 1,
+        highest: u8::MAX,
     };
     assert_eq!(
         changed(|one| one.identity.cluster = "test".into()),
