@@ -25,8 +25,6 @@ use site::Site;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a change may take to reach every application. HTTP SDKs poll every 10 s, and a lost long poll takes them 45 s.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(50);
-/// Go 2.2 repeats its config listeners every five minutes.
-const SLOW_LISTENER_TIMEOUT: Duration = Duration::from_secs(5 * 60 + 30);
 
 /// A named event, which ends by verifying the fleet.
 pub(crate) type Step = (&'static str, fn(&mut Fleet));
@@ -121,11 +119,11 @@ impl Fleet {
         self.expected.expect_removal(sdk.address(), timeout);
     }
 
-    /// For a node that fails without notice. Go 2.2 does not repeat its listeners when it reconnects, so no server can notify it.
-    pub(crate) fn excuse_slow_listeners(&mut self) {
+    /// Lets the config listener of an SDK lag for this long, where no response of a server can prevent that.
+    pub(crate) fn excuse_listener(&mut self, kind: ClientKind, time: Duration) {
         for application in &mut self.applications {
-            if application.sdk.kind == ClientKind::NacosGo225 {
-                application.settings_due = Some(Instant::now() + SLOW_LISTENER_TIMEOUT);
+            if application.sdk.kind == kind {
+                application.settings_due = Some(Instant::now() + time);
             }
         }
     }
@@ -133,7 +131,15 @@ impl Fleet {
     /// Checks that the excused listeners also end with the newest content.
     fn finish(&mut self) {
         self.report.begin("end");
-        self.watch_until(SLOW_LISTENER_TIMEOUT, |fleet| {
+        let last_due = self
+            .applications
+            .iter()
+            .filter_map(|it| it.settings_due)
+            .max();
+        let timeout = last_due.map_or(Duration::ZERO, |due| {
+            due.saturating_duration_since(Instant::now())
+        });
+        self.watch_until(timeout, |fleet| {
             let mut excused = fleet
                 .applications
                 .iter()

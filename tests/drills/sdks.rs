@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use rollcall_tests::cluster::{leader, restart_all};
 use rollcall_tests::program::{freeze, signal};
+use rollcall_tests::{ClientKind, Rollcall};
 
-use crate::fleet::catalog::{FORBIDDEN_SERVICE, VICTIM};
+use crate::fleet::catalog::{FORBIDDEN_SERVICE, STRICT_GATEWAY, VICTIM};
 use crate::fleet::checks::check_allowed_call;
 use crate::fleet::{self, Fleet, Violation};
 
@@ -17,6 +18,9 @@ const OBSERVATION: Duration = Duration::from_secs(20);
 const DOWNTIME: Duration = Duration::from_secs(12);
 /// The time for which restored publishers stay listed, and one poll of an HTTP SDK.
 const REMOVAL_AFTER_RESTART: Duration = Duration::from_secs(40 + 15);
+/// Go 2.2 repeats its config listeners every five minutes, and not when it reconnects.
+const LISTENER_LAG_MAX: Duration = Duration::from_secs(5 * 60 + 30);
+const BOLT_CONNECTIONS: &str = r#"rollcall_connections_by_protocol{protocol="bolt"}"#;
 const BALANCING_TIMEOUT: Duration = Duration::from_secs(150);
 /// The Rust SDK warns of each service that needs no refresh.
 const QUIET_WARNINGS_MAX: usize = 10;
@@ -36,7 +40,7 @@ fn no_ordinary_event_breaks_an_application() {
         ("rotation", rotate_the_keys),
         ("restore", restore_over_recreated_keys),
         ("kill", kill_the_leader),
-        ("freeze", freeze_the_busiest_node),
+        ("freeze", freeze_a_node),
         ("power-loss", lose_power),
         // SDKs repeat a denied registration for ever, which would add to the warnings of later steps.
         ("denied-call", deny_a_call),
@@ -110,30 +114,35 @@ fn restore_over_recreated_keys(fleet: &mut Fleet) {
 
 fn kill_the_leader(fleet: &mut Fleet) {
     let index = leader(&fleet.site.nodes);
-    fleet.site.nodes[index].kill_now();
-    verify_without_node(fleet, index);
+    verify_without_node(fleet, index, Rollcall::kill_now);
     fleet.site.nodes[index].restart();
     fleet.site.wait_until_healthy();
 }
 
-fn freeze_the_busiest_node(fleet: &mut Fleet) {
+fn freeze_a_node(fleet: &mut Fleet) {
     let nodes = &fleet.site.nodes;
-    let busiest = (0..nodes.len()).max_by_key(|&index| nodes[index].metric("rollcall_connections"));
-    let index = busiest.expect("a node");
+    // The SOFARegistry client has the shortest grace period, so take its node.
+    let bolt_clients = |&index: &usize| nodes[index].metric(BOLT_CONNECTIONS);
+    let index = (0..nodes.len()).max_by_key(bolt_clients).expect("a node");
     let pid = nodes[index].pid();
-    freeze(pid);
-    verify_without_node(fleet, index);
+    // Java 1.4 repeats a long poll that has timed out at the same node.
+    fleet.excuse_listener(ClientKind::Nacos("1.4.8"), LISTENER_LAG_MAX);
+    verify_without_node(fleet, index, |node| freeze(node.pid()));
     signal(pid, "CONT");
+    fleet.excuse_listener(ClientKind::Nacos("1.4.8"), Duration::ZERO);
     fleet.site.wait_until_healthy();
     fleet.verify();
 }
 
-fn verify_without_node(fleet: &mut Fleet, index: usize) {
-    fleet.report.note(&format!("n{index} is down"));
-    fleet.excuse_slow_listeners();
+fn verify_without_node(fleet: &mut Fleet, index: usize, fail: fn(&mut Rollcall)) {
     fleet.site.contact = (index + 1) % fleet.site.nodes.len();
+    fleet.launch([&STRICT_GATEWAY]);
+    fail(&mut fleet.site.nodes[index]);
+    fleet.report.note(&format!("n{index} is down"));
+    fleet.excuse_listener(ClientKind::NacosGo225, LISTENER_LAG_MAX);
     fleet.watch(RECOVERY);
     fleet.verify();
+    fleet.kill(STRICT_GATEWAY.name);
 }
 
 fn lose_power(fleet: &mut Fleet) {
@@ -144,7 +153,7 @@ fn lose_power(fleet: &mut Fleet) {
     fleet.kill(VICTIM.name);
     restart_all(&mut fleet.site.nodes);
     fleet.report.note("the nodes are ready");
-    fleet.excuse_slow_listeners();
+    fleet.excuse_listener(ClientKind::NacosGo225, LISTENER_LAG_MAX);
     fleet.expect_removal(&VICTIM, REMOVAL_AFTER_RESTART);
     fleet.watch(REMOVAL_AFTER_RESTART);
     fleet.verify();

@@ -10,7 +10,7 @@ use rollcall_tests::{ClientKind, SimClient};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::catalog::{PASSWORD, PROTECTED_SERVICES, SETTINGS, Sdk};
+use super::catalog::{PASSWORD, PROTECTED_SERVICES, SETTINGS, STRICT_GATEWAY, Sdk};
 use super::site::Site;
 use super::warnings::Warnings;
 
@@ -68,7 +68,11 @@ impl Application {
                 .client
                 .connect(site.nodes[0].addresses.session, "DEFAULT_ZONE", None);
         }
-        let servers: Vec<_> = site.nodes.iter().map(|it| it.nacos().to_string()).collect();
+        let nodes = match self.sdk.name == STRICT_GATEWAY.name {
+            true => &site.nodes[site.contact..=site.contact],
+            false => &site.nodes[..],
+        };
+        let servers: Vec<_> = nodes.iter().map(|it| it.nacos().to_string()).collect();
         let mut fields = json!({
             "servers": servers.join(","), "instance": null, "user": self.sdk.name, "password": PASSWORD,
             // A refresh would also reveal a lost stream, so one SDK has only its health checks for that.
@@ -76,6 +80,9 @@ impl Application {
         });
         if self.sdk.kind == ClientKind::NacosGo1 {
             fields["timeoutMs"] = HTTP_TIMEOUT_MS.into();
+        }
+        if self.sdk.kind == ClientKind::Nacos("1.4.8") {
+            fields["beatThreads"] = self.sdk.services().len().into();
         }
         self.client.command("connect", fields.clone());
         self.client.command("connect_config", fields);
@@ -147,11 +154,21 @@ fn variables(sdk: &Sdk) -> Vec<(String, String)> {
     if sdk.kind.is_nacos() {
         set("ACCESS_KEY", sdk.name);
         set("SECRET_KEY", PASSWORD);
+    } else {
+        // By default, the client notices a frozen node only after its grace period.
+        set("JAVA_TOOL_OPTIONS", "-Dbolt.tcp.heartbeat.interval=2000");
     }
     if sdk.kind == ClientKind::Nacos("1.4.8") {
         set(
             "JAVA_TOOL_OPTIONS",
             &format!("-Dcom.alibaba.nacos.client.naming.rtimeout={HTTP_TIMEOUT_MS}"),
+        );
+    }
+    if sdk.kind == ClientKind::Gateway && sdk.name != STRICT_GATEWAY.name {
+        // No server can answer a refresh that meets the failure of the gateway's own node.
+        set(
+            "JAVA_TOOL_OPTIONS",
+            "-Dspring.cloud.nacos.discovery.failure-tolerance-enabled=true",
         );
     }
     variables

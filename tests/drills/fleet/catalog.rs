@@ -30,6 +30,14 @@ pub(crate) static SDKS: [Sdk; 13] = [
 /// An extra application for a step to launch and kill.
 pub(crate) static VICTIM: Sdk = Sdk::new(14, "victim", ClientKind::NacosGo);
 
+/// An extra gateway that drops its routes if one refresh fails, as is the default. It uses only the operator's node.
+pub(crate) static STRICT_GATEWAY: Sdk = Sdk::new(15, "gateway-2", ClientKind::Gateway);
+
+/// The permanent and the extra applications.
+pub(super) fn all_sdks() -> impl Iterator<Item = &'static Sdk> {
+    SDKS.iter().chain([&VICTIM, &STRICT_GATEWAY])
+}
+
 /// Services that need a login once keys exist. The gateway calls them.
 pub(super) const PROTECTED_SERVICES: &[&str] = SERVICES.split_at(4).0;
 /// Services that the key `anonymous` may use, because a SOFARegistry client cannot have a password. They also have persistent instances.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use tempfile::TempDir;
 
-use super::catalog::{SDKS, Sdk};
+use super::catalog::{Sdk, all_sdks};
 
 /// Something that no application may experience.
 pub(crate) struct Violation {
@@ -124,9 +124,10 @@ impl Report {
 
     /// Adds a violation for each SDK that has logged more warnings than this in the current step.
     pub(crate) fn limit_warnings(&mut self, warnings_max: usize) {
-        for sdk in &SDKS {
-            let cell = self.row().cells.entry(sdk.name).or_default();
-            if cell.warnings > warnings_max {
+        for sdk in all_sdks() {
+            if let Some(cell) = self.row().cells.get(sdk.name)
+                && cell.warnings > warnings_max
+            {
                 let detail = format!("{}, such as {}", cell.warnings, cell.last_warning);
                 self.add([Violation::new(sdk, "logged too many warnings", detail)]);
             }
@@ -143,12 +144,12 @@ impl Report {
         println!(
             "{:14}{}",
             "",
-            SDKS.each_ref()
+            all_sdks()
                 .map(|sdk| format!("{:>10}", sdk.name))
-                .concat()
+                .collect::<String>()
         );
         for row in &self.rows {
-            let cells = SDKS.each_ref().map(|sdk| match row.cells.get(sdk.name) {
+            let cells = all_sdks().map(|sdk| match row.cells.get(sdk.name) {
                 Some(cell) if cell.findings.is_empty() => format!("ok {}", cell.warnings),
                 Some(cell) => format!("FAIL {}", cell.warnings),
                 None => "-".to_owned(),
@@ -156,7 +157,7 @@ impl Report {
             println!(
                 "{:14}{}",
                 row.step,
-                cells.map(|it| format!("{it:>10}")).concat()
+                cells.map(|it| format!("{it:>10}")).collect::<String>()
             );
         }
     }

@@ -13,9 +13,7 @@ use rollcall_tests::releases::stdout;
 use rollcall_tests::{Cli, Cluster, Network, Rollcall, eventually, http};
 use serde_json::json;
 
-use super::catalog::{
-    self, BACKEND_PORT, OPEN_SERVICES, PASSWORD, SDKS, SERVICES, SETTINGS, VICTIM,
-};
+use super::catalog::{self, BACKEND_PORT, OPEN_SERVICES, PASSWORD, SERVICES, SETTINGS};
 
 const CORES: usize = 2;
 const ADMIN_TOKEN: &str = "the-token-of-the-operator";
@@ -220,7 +218,7 @@ impl Drop for Site {
 }
 
 fn key_names() -> impl Iterator<Item = &'static str> {
-    let sdks = SDKS.iter().chain([&VICTIM]);
+    let sdks = catalog::all_sdks();
     sdks.filter(|it| it.kind.is_nacos()).map(|it| it.name)
 }
 

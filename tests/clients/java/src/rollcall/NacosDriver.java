@@ -62,6 +62,9 @@ public class NacosDriver extends Commanded {
         if (text(command, "instance") != null) {
             properties.setProperty("namespace", text(command, "instance"));
         }
+        if (text(command, "beatThreads") != null) {
+            properties.setProperty("namingClientBeatThreadCount", text(command, "beatThreads"));
+        }
         if (System.getenv("ACCESS_KEY") != null) {
             properties.setProperty("username", System.getenv("ACCESS_KEY"));
             properties.setProperty("password", System.getenv("SECRET_KEY"));
