@@ -126,7 +126,8 @@ impl ClusterWorld {
             // Beside an older node, a home without a copy starts from the registered health.
             probed.is_health_known = !self.scenario.has_older_node;
         }
-        let Some(table) = self.meta.state().slots().filter(|_| probed.are_listed) else {
+        let state = self.meta.state();
+        let Some(table) = state.slots().filter(|_| probed.are_listed) else {
             return Ok(());
         };
         for process in self
