@@ -5,6 +5,7 @@
 
 const { format } = require('util');
 const { NacosConfigClient, NacosNamingClient } = require('nacos');
+const urllib = require('urllib');
 const { now, obey, say } = require('./commands');
 
 const GROUP = 'DEFAULT_GROUP';
@@ -53,7 +54,8 @@ obey({
   async connect(command) {
     const { ACCESS_KEY: username, SECRET_KEY: password } = process.env;
     const serverList = command.servers || `${command.host}:${command.port}`;
-    client = new NacosNamingClient({ logger, serverList, namespace: command.instance || 'public', username, password });
+    const timeouts = command.timeoutMs && { httpclient: urllib.create({ defaultArgs: { timeout: command.timeoutMs } }) };
+    client = new NacosNamingClient({ logger, serverList, namespace: command.instance || 'public', username, password, ...timeouts });
     client.on('error', logger.error);
     await client.ready();
   },

@@ -78,7 +78,7 @@ impl Application {
             // A refresh would also reveal a lost stream, so one SDK has only its health checks for that.
             "refresh": self.sdk.kind != ClientKind::NacosPython2,
         });
-        if self.sdk.kind == ClientKind::NacosGo1 {
+        if matches!(self.sdk.kind, ClientKind::NacosGo1 | ClientKind::NacosNode) {
             fields["timeoutMs"] = HTTP_TIMEOUT_MS.into();
         }
         if self.sdk.kind == ClientKind::Nacos("1.4.8") {
