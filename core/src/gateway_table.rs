@@ -201,6 +201,10 @@ impl<H: GatewayHost> GatewayTable<H> {
             return id;
         };
         connection.sdk = sdk;
+        if answers::closes_after_failed_redo(sdk) {
+            connection.reregistration.gives_up_until =
+                self.now.monotonic + limits::NACOS_REDO_PERIOD;
+        }
         if !answers::extends_grace(sdk) {
             return id;
         }

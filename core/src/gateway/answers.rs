@@ -140,6 +140,12 @@ pub fn notifies_before_move(sdk: Sdk) -> bool {
     matches!(sdk, Sdk::Go(version) if version < SdkVersion(2, 3))
 }
 
+/// Whether a client is disconnected again if a lack of memory has failed its calls after a reconnect.
+/// Go 2.2 repeats its registrations and subscriptions only once for each connection.
+pub fn closes_after_failed_redo(sdk: Sdk) -> bool {
+    matches!(sdk, Sdk::Go(version) if version < SdkVersion(2, 3))
+}
+
 /// Whether a client's instances get the longer grace period. Python registers again only every 30 s.
 pub fn extends_grace(sdk: Sdk) -> bool {
     sdk == Sdk::Python

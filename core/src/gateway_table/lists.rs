@@ -73,6 +73,12 @@ impl<C> ListCalls<C> {
         self.checks.front().map(|&(at, _)| at)
     }
 
+    pub(super) fn is_query(&self, number: u32) -> bool {
+        self.calls
+            .get(&number)
+            .is_some_and(|it| it.kind == ListCallKind::Query)
+    }
+
     fn check_later(&mut self, now: Instant, number: u32) {
         // Bounded by the calls of one interval.
         self.checks

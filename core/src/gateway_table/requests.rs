@@ -66,6 +66,11 @@ impl<H: GatewayHost> GatewayTable<H> {
         if let Some(connection) = self.connections.get_mut(id) {
             let is_stored = outcome.as_ref().err().is_none_or(RefusalReason::is_stored);
             connection.grants.on_response(number, is_stored);
+            if matches!(outcome, Err(RefusalReason::TooManyBytes { .. }))
+                && !self.lists.is_query(number)
+            {
+                connection.reregistration.on_no_memory(self.now.monotonic);
+            }
         }
         match self.pending.remove(&number) {
             Some(pending) => self.complete(id, number, pending, outcome),

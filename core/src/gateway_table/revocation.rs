@@ -22,12 +22,25 @@ pub(super) struct Reregistration {
     has_regained: bool,
     /// Since when the client's token stands for no key. An idle client does not show its next one.
     token_stale_since: Option<Instant>,
+    /// Until then, the client gives up a registration or subscription that is refused.
+    pub(super) gives_up_until: Instant,
+    gave_up_at: Option<Instant>,
 }
 
 impl Reregistration {
-    fn is_due(&self, now: Instant) -> bool {
+    /// Records that a lack of memory has failed a registration or a subscription.
+    pub(super) fn on_no_memory(&mut self, now: Instant) {
+        if now < self.gives_up_until {
+            self.gave_up_at.get_or_insert(now);
+        }
+    }
+
+    fn is_due(&self, now: Instant, has_lost_grants: bool) -> bool {
         let has_waited = |at| now.since(at) >= limits::STALE_TOKEN_RETRY;
-        self.has_regained || self.token_stale_since.is_some_and(has_waited)
+        has_lost_grants && (self.has_regained || self.token_stale_since.is_some_and(has_waited))
+            || self
+                .gave_up_at
+                .is_some_and(|at| now.since(at) >= limits::NACOS_REDO_RETRY)
     }
 }
 
@@ -49,6 +62,7 @@ impl<H: GatewayHost> GatewayTable<H> {
             connection.reregistration = Reregistration {
                 has_regained: connection.grants.has_regained(guard),
                 token_stale_since: None,
+                ..connection.reregistration
             };
         }
     }
@@ -79,8 +93,9 @@ impl<H: GatewayHost> GatewayTable<H> {
         let due = self.connections.iter().filter(|it| {
             it.kind == ClientKind::Grpc
                 && !it.is_closing
-                && it.grants.has_lost()
-                && it.reregistration.is_due(self.now.monotonic)
+                && it
+                    .reregistration
+                    .is_due(self.now.monotonic, it.grants.has_lost())
         });
         let due = due.map(|it| it.id).take(limits::RECONNECTS_PER_SWEEP_MAX);
         for id in Vec::from_iter(due) {

@@ -35,6 +35,10 @@ pub const NACOS_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a connection stays open after its last notifications, so that the client handles all of
 /// them before it reconnects.
 pub const NACOS_CLOSE_DELAY: Duration = Duration::from_millis(300);
+/// For this long after a connect, a client's calls may be repeating its earlier registrations.
+pub const NACOS_REDO_PERIOD: Duration = Duration::from_secs(15);
+/// How long after such a call has failed a client is disconnected, if only that makes it try again.
+pub const NACOS_REDO_RETRY: Duration = Duration::from_secs(5);
 /// Interval between checks for silent Nacos connections.
 pub const NACOS_IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of clients' queries, such as scans of every service, that one core has in progress

@@ -260,6 +260,13 @@ impl ClusterWorld {
         }
     }
 
+    /// Changes the instances of the gRPC clients, which shows whether their subscribers still get pushes.
+    pub(super) fn change_grpc_instances(&mut self) {
+        for app in self.fleet.apps.iter_mut().filter(|it| it.sdk.is_grpc()) {
+            app.provider.change(self.now.monotonic, Intent::Registered);
+        }
+    }
+
     fn flush_deliveries(&mut self) {
         for delivery in std::mem::take(&mut self.fleet.inbox) {
             self.deliver_to_app(delivery);

@@ -45,6 +45,7 @@ pub(crate) fn run_power_losses(seed: u64, omitted: Option<OmittedRule>) -> Resul
             world.tick(TICK * 2)?;
         }
         world.run_until_quiet()?;
+        world.change_grpc_instances();
     }
     world.run_until_fleet_is_checked()
 }

@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::protocol::nacos::sdk::SdkVersion;
+use crate::session::response::{ClientResponse, RegistrationKind};
+use crate::session::{RefusalReason, RefusedRegistration};
 
 const GO: Sdk = Sdk::Go(SdkVersion(2, 2));
 
@@ -88,4 +90,25 @@ fn subscriptions_without_a_list_take_effect_and_hold_up_go_only_once() {
         .clients
         .extend(node.withheld.take().unwrap());
     assert_eq!(node.run(2_000), ["push []", "push []", "push [x]"]);
+}
+
+#[test]
+fn go_is_made_to_reconnect_only_if_a_full_node_has_failed_its_redo() {
+    for (sdk, age_ms, is_closed) in [
+        (GO, 100, true),
+        (GO, 16_000, false),
+        (Sdk::Rust, 100, false),
+    ] {
+        let mut node = Node::new();
+        let id = connect(&mut node, sdk);
+        node.run(age_ms);
+        let full = RefusalReason::TooManyBytes { limit: 1 };
+        let refused = RefusedRegistration::new(RegistrationKind::Subscriber, 1, full, "a", "");
+
+        node.table.mark_active(id);
+        node.table
+            .on_response(id, 1, ClientResponse::Refused(refused));
+
+        assert_eq!(node.run(7_000) == ["close Operator"], is_closed);
+    }
 }
