@@ -10,8 +10,10 @@ use crate::fleet::catalog::{FORBIDDEN_SERVICE, STRICT_GATEWAY, VICTIM};
 use crate::fleet::checks::check_allowed_call;
 use crate::fleet::{self, Fleet, Violation};
 
-/// Outlasts every grace period, so that a provider that has not registered again leaves the lists within its step.
+/// Outlasts the usual grace period, so that a provider that has not registered again leaves the lists within its step.
 const RECOVERY: Duration = Duration::from_secs(50);
+/// The same for a step that disconnects the Python SDK, which has a longer grace period.
+const LONG_RECOVERY: Duration = Duration::from_secs(90);
 /// Outlasts the polls and heartbeats of every SDK.
 const OBSERVATION: Duration = Duration::from_secs(20);
 /// Long enough for every SDK to notice that a node is gone.
@@ -62,7 +64,7 @@ fn restart_each_node(fleet: &mut Fleet, downtime: Duration) {
         fleet.site.wait_until_healthy();
         fleet.poll();
     }
-    fleet.watch(RECOVERY);
+    fleet.watch(LONG_RECOVERY);
     fleet.verify();
 }
 
@@ -140,7 +142,7 @@ fn verify_without_node(fleet: &mut Fleet, index: usize, fail: fn(&mut Rollcall))
     fail(&mut fleet.site.nodes[index]);
     fleet.report.note(&format!("n{index} is down"));
     fleet.excuse_listener(ClientKind::NacosGo225, LISTENER_LAG_MAX);
-    fleet.watch(RECOVERY);
+    fleet.watch(LONG_RECOVERY);
     fleet.verify();
     fleet.kill(STRICT_GATEWAY.name);
 }
