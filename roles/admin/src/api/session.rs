@@ -1,6 +1,6 @@
 //! The handlers of the session port (9603), which show registrations and connections.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,8 +9,10 @@ use rollcall_base::config::SofaFormat;
 use rollcall_base::http::params;
 use rollcall_base::http::reply::{ApiError, JSON, json, text, typed, wants_text};
 use rollcall_core::limits;
-use rollcall_core::meta::overrides::effective_instances;
+use rollcall_core::meta::overrides::{EffectiveInstance, effective_instances};
 use rollcall_core::model::names::DataInfoId;
+use rollcall_core::model::publisher::Holder;
+use rollcall_core::protocol::nacos::PersistentInstance;
 use rollcall_core::query::{
     ConfiguratorRow, ConnectionRow, DataInfoIdRow, PublisherRow, Query, Selection, SharedPublisher,
     SubscriberRow,
@@ -23,6 +25,7 @@ use super::session_nodes::Reach;
 use super::{ApiCall, discovery, format, json as shape, nodes};
 use crate::gather::{self, JsonStream};
 use crate::node::{AdminNode, QueryError, label};
+use crate::overrides;
 use crate::peer_query::RegistrationKinds;
 use crate::peers::{ask_all, peer_queries};
 
@@ -58,6 +61,8 @@ struct DigestStyle {
     is_for_peer: bool,
     /// This node's Bolt address in the format of 6.x.
     session: Value,
+    /// The ids of the persistent instances in the response. During an upgrade, a session has them too.
+    persistent_ids: BTreeSet<String>,
 }
 
 impl DigestStyle {
@@ -69,6 +74,7 @@ impl DigestStyle {
             format: facts.sofa_format,
             is_for_peer: false,
             session: format::v6_url(&host, facts.bolt.port()),
+            persistent_ids: BTreeSet::new(),
         }
     }
 
@@ -84,6 +90,9 @@ impl DigestStyle {
                 let ip = ip.and_then(|ip| ip.parse().ok());
                 ip.is_none_or(|ip| self.shows_subscribers(node, ip))
             });
+        }
+        if let Some(Value::Array(publishers)) = response.get_mut("PUB") {
+            publishers.retain(|row| !self.persistent_ids.contains(register_id(row)));
         }
         if !self.shows_ids {
             shape::redact_ids(response);
@@ -103,13 +112,52 @@ pub(crate) async fn by_data_info_id(
 ) -> Result<HttpResponse, ApiError> {
     let kinds = RegistrationKinds::parse(&call.capture)?;
     let id = params::data_info_id("dataInfoId", call.params.required("dataInfoId")?)?;
-    let (style, mut remote) = (DigestStyle::of(&**node, call), Vec::new());
+    let (mut style, mut remote) = (DigestStyle::of(&**node, call), Vec::new());
+    if kinds.publishers {
+        let rows = persistent_rows(&**node, &id).await?;
+        let ids = rows.iter().map(|row| register_id(row).to_owned()).collect();
+        let mut response = serde_json::json!({ "PUB": rows });
+        style.apply(&**node, &mut response, &node.facts().bolt.to_string());
+        remote.push(response);
+        style.persistent_ids = ids;
+    }
     for (address, mut response) in remote_registrations(&**node, Reach::Cluster, kinds, &id).await?
     {
         style.apply(&**node, &mut response, &address);
         remote.push(response);
     }
     registrations(node, kinds, Selection::DataInfoId(id), remote, style).await
+}
+
+fn register_id(row: &Value) -> &str {
+    row["registerId"].as_str().unwrap_or_default()
+}
+
+/// The persistent instances of a service. No session has them, so they are read from its list.
+async fn persistent_rows(node: &dyn AdminNode, id: &DataInfoId) -> Result<Vec<Value>, ApiError> {
+    // The digest of any other service does not depend on the data nodes.
+    let may_have_any = node
+        .meta()
+        .values_in(PersistentInstance::STORAGE_GROUP)
+        .any(|(stored, _)| stored.data_id().ends_with(id.data_id()));
+    if !may_have_any {
+        return Ok(Vec::new());
+    }
+    let listed = overrides::publishers(node, id, None).await?.into_iter();
+    let rows = listed
+        .filter(|it| it.holder == Holder::OWNER)
+        .map(|publisher| {
+            let shared = SharedPublisher {
+                data_info_id: id.clone(),
+                publisher,
+            };
+            let marked = marked_instances(node, &shared);
+            serde_json::json!(shape::marked_publisher(
+                &PublisherRow::from(shared),
+                &marked
+            ))
+        });
+    Ok(rows.collect())
 }
 
 /// Fetches a service's registrations from the other session nodes, each with that node's Bolt
@@ -142,6 +190,7 @@ pub(super) async fn of_service(
         format: SofaFormat::V5,
         is_for_peer: true,
         session: Value::Null,
+        persistent_ids: BTreeSet::new(),
     };
     registrations(node, kinds, Selection::DataInfoId(id), Vec::new(), style).await
 }
@@ -221,7 +270,12 @@ async fn registrations(
             };
             let before = format!("{separator}\"PUB\":[");
             let write = async |out: &mut JsonStream, row| write_publisher(out, row, session).await;
-            let rows = out.rows::<SharedPublisher>(&before, query, write);
+            let is_shown = |row: &SharedPublisher| {
+                !style
+                    .persistent_ids
+                    .contains(&row.publisher.register_id.to_string())
+            };
+            let rows = out.filtered_rows(&before, query, is_shown, write);
             close_list(rows.await?, others("PUB"), &before, out, separator).await;
         }
         out.raw("}").await;
@@ -230,14 +284,17 @@ async fn registrations(
     .await
 }
 
-/// Writes a publisher, with its instances if they are disabled, unhealthy or overridden.
+/// The instances of a publisher that are disabled, unhealthy or overridden.
+fn marked_instances(node: &dyn AdminNode, shared: &SharedPublisher) -> Vec<EffectiveInstance> {
+    let meta = node.meta();
+    let all = effective_instances(&meta, &shared.data_info_id, &shared.publisher);
+    all.filter(|it| it.is_overridden || !it.instance.enabled || !it.instance.healthy)
+        .collect()
+}
+
+/// Writes a publisher with its marked instances.
 async fn write_publisher(out: &mut JsonStream, shared: SharedPublisher, session: &Value) {
-    let marked: Vec<_> = {
-        let meta = out.node.meta();
-        let all = effective_instances(&meta, &shared.data_info_id, &shared.publisher);
-        all.filter(|it| it.is_overridden || !it.instance.enabled || !it.instance.healthy)
-            .collect()
-    };
+    let marked = marked_instances(&*out.node, &shared);
     let mut row = PublisherRow::from(shared);
     out.redact_id(&mut row.registration);
     format::write(out, &shape::marked_publisher(&row, &marked), session).await;
