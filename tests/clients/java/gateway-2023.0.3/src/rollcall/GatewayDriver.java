@@ -64,12 +64,18 @@ public final class GatewayDriver extends NacosDriver {
     }
 
     /** If the gateway has already subscribed to the service, its SDK may not pass the current list to a second listener. */
-    private void reportCachedList(JsonObject command) {
+    private synchronized void reportCachedList(JsonObject command) {
         try {
             say(list("data", text(command, "name"), naming.selectInstances(text(command, "dataId"), true)));
         } catch (NacosException e) {
             throw new IllegalStateException(e);
         }
+    }
+
+    /** Keeps a listener from reporting a newer list between the read of the cached one and its report. */
+    @Override
+    synchronized void say(JsonObject event) {
+        super.say(event);
     }
 
     /** Calls each service in turn through the gateway. */
