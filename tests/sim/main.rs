@@ -642,7 +642,7 @@ omitted! {
     level_only: InSyncOnly at 199,
     declared_anew: SessionRejoins at 2,
     keepers_first: PreviousReplicasFirst at 53,
-    unsynced_journals_count: UnsyncedJournalsCount at 2568,
+    unsynced_journals_count: UnsyncedJournalsCount at 916,
     keepers_asked: PreviousReplicasQueried at 9638,
     shown_declared: CachedListsResynced at 52,
     removed_declared: RemovalsResynced at 666,
