@@ -13,7 +13,7 @@ use crate::model::version::DatumVersion;
 use super::claims::ListChange;
 use super::interests::InterestHandler;
 use super::outbox::PendingInterest;
-use super::retention::deregistration::{Deregistration, report_superseded};
+use super::retention::deregistration::{Deregistration, end_outdated_claims, report_superseded};
 use super::retention::restart::RestartHandler;
 use super::retention::{self, protection};
 use super::topology::Topology;
@@ -212,7 +212,13 @@ impl<'a, T: Topology> ShardWriter<'a, T> {
             }
             _ => ListChange::Unchanged,
         };
-        self.state.stats.registrations_stale += u64::from(matches!(change, ListChange::Unchanged));
+        if matches!(change, ListChange::Unchanged) {
+            self.state.stats.registrations_stale += 1;
+            let is_new_request = check_capacity && refused.is_none();
+            if T::IS_CLUSTER && is_new_request && publisher.holder.connect_id.is_grpc() {
+                end_outdated_claims(self, now, &data_info_id, &publisher);
+            }
+        }
         let cause = match change {
             ListChange::Put { old: Some(_), .. } => cause.unwrap_or(Cause::Registered),
             // A hidden claim has replaced the listed one of an earlier incarnation.

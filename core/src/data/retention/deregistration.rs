@@ -1,7 +1,8 @@
 //! Ends the grace period of a registration that its client has removed over a newer connection.
 //!
 //! A Bolt client does that with a higher version. The other protocols have no versions, and two live
-//! clients may register the same instance, so only the claims without a connection end.
+//! clients may register the same instance, so only the claims without a connection end. The same applies
+//! to a claim that hides its own replacement, because the clock of its node was ahead.
 
 use std::collections::VecDeque;
 
@@ -14,7 +15,7 @@ use crate::history::Cause;
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::names::{DataInfoId, Incarnation, NodeCore, RegisterId};
-use crate::model::publisher::{Holder, Precedence};
+use crate::model::publisher::{Holder, Precedence, Publisher};
 
 /// A client's own removal of a claim that has no versions.
 pub(in crate::data) struct Deregistration {
@@ -117,6 +118,7 @@ impl Deregistration {
                 id: self.id.clone(),
                 holder,
                 precedence,
+                replaced_by: None,
             };
             if let Some(session) = writer.topology.session_of(holder, sender) {
                 if session.node != sender.node {
@@ -168,6 +170,45 @@ impl Deregistration {
     }
 }
 
+/// Ends the claims of lost sessions that hide a new registration of a gRPC client. They would otherwise
+/// keep its previous content listed for their whole grace period.
+#[cold]
+pub(in crate::data) fn end_outdated_claims<T: Topology>(
+    writer: &mut ShardWriter<'_, T>,
+    now: Now,
+    service: &DataInfoId,
+    hidden: &Publisher,
+) {
+    let datum = writer.state.datums.get(service).into_iter();
+    let outdated: Vec<_> = datum
+        .flat_map(|it| it.claims_to(&hidden.register_id))
+        .filter(|it| it.holder.connect_id.is_grpc() && it.precedence > hidden.precedence)
+        .filter(|it| !it.looks_the_same_as(hidden))
+        .map(|it| DeregisteredClaim {
+            service: service.clone(),
+            id: it.register_id.clone(),
+            holder: it.holder,
+            precedence: it.precedence,
+            replaced_by: Some(hidden.holder),
+        })
+        .collect();
+    let sender = NodeCore {
+        node: hidden.holder.node,
+        core: hidden.holder.connect_id.core,
+    };
+    for claim in outdated {
+        if writer.topology.session_of(claim.holder, sender).is_some() {
+            writer
+                .state
+                .retention
+                .deregistered
+                .push(now.monotonic, claim);
+        } else {
+            claim.end(writer, now);
+        }
+    }
+}
+
 /// Informs the sessions whose half-open connections have a lower version of a removed registration.
 /// They report that to the next owner, in case every copy of the tombstone is lost.
 pub(in crate::data) fn report_superseded<T: Topology>(
@@ -195,22 +236,26 @@ pub(in crate::data) fn report_superseded<T: Topology>(
     }
 }
 
-/// A claim that ends with a deregistration, if it has no connection.
+/// A claim that ends with a deregistration or a replacement, if it has no connection.
 #[derive(Debug)]
 pub(in crate::data) struct DeregisteredClaim {
     pub(in crate::data) service: DataInfoId,
     id: RegisterId,
     holder: Holder,
     precedence: Precedence,
+    /// The connection with the newer registration. The claim ends only while that exists.
+    replaced_by: Option<Holder>,
 }
 
 impl DeregisteredClaim {
     /// Removes it, unless its client has registered again. Its session is down.
     pub(in crate::data) fn end<T: Topology>(self, writer: &mut ShardWriter<'_, T>, now: Now) {
         let is_unchanged = writer.state.datums.get(&self.service).is_some_and(|datum| {
-            datum
-                .claims_to(&self.id)
-                .any(|it| (it.holder, it.precedence) == (self.holder, self.precedence))
+            let claims = || datum.claims_to(&self.id);
+            claims().any(|it| (it.holder, it.precedence) == (self.holder, self.precedence))
+                && self
+                    .replaced_by
+                    .is_none_or(|holder| claims().any(|it| it.holder == holder))
         });
         if !is_unchanged {
             return;
@@ -222,7 +267,12 @@ impl DeregisteredClaim {
             may_return: false,
             successor: None,
         };
-        writer.remove(now, self.service, self.id, &removal, Cause::Deregistered);
+        // The end of a grace period leaves no tombstone that could hide the replacement.
+        let cause = match self.replaced_by {
+            Some(_) => Cause::GraceExpired,
+            None => Cause::Deregistered,
+        };
+        writer.remove(now, self.service, self.id, &removal, cause);
     }
 }
 
