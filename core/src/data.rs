@@ -44,6 +44,7 @@ use crate::cluster::peer_message::PeerMessage;
 pub use crate::cluster::slots::OwnerReport;
 use crate::cluster::slots::SlotTable;
 use crate::machine::{Instant, Machine, Now};
+use crate::meta::membership::AbsentNode;
 use crate::model::clients::ClientSelector;
 use crate::model::names::{DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::model::tombstones::Tombstones;
@@ -149,6 +150,11 @@ impl Data {
     /// Sets the same for the sessions that are lost from then on.
     pub fn set_session_grace(&mut self, grace: Duration) {
         self.state.retention.set_session_grace(grace);
+    }
+
+    /// Sets the session nodes that were lost without closing their connections.
+    pub(crate) fn set_silent_sessions(&mut self, now: Now, silent: &[AbsentNode]) {
+        self.state.retention.set_silent_sessions(now, silent);
     }
 
     /// Sets whether grace periods are paused. While they are, none of them removes a publisher.

@@ -25,6 +25,7 @@ use crate::cluster::slots::SlotTable;
 use crate::data::{self, Data};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
+use crate::meta::membership::silent_session_nodes;
 use crate::model::names::{ConnectId, DataInfoId, Incarnation, NodeCore, NodeId};
 use crate::session::{self, Session};
 use crate::support::tables::Seed;
@@ -225,6 +226,7 @@ impl<O: Observer> Engine<O> {
                 &mut self.data_effects,
             );
             self.route_data_effects();
+            self.update_silent_sessions();
             if has_saved_table {
                 self.session.set_incarnation(incarnation);
                 self.enqueue(session::Event::Table(Arc::clone(table)));
@@ -235,6 +237,13 @@ impl<O: Observer> Engine<O> {
             }
         }
         self.settle();
+    }
+
+    fn update_silent_sessions(&mut self) {
+        if self.incarnation.is_some() {
+            let silent = silent_session_nodes(self.session().settings());
+            self.data.set_silent_sessions(self.now, &silent);
+        }
     }
 
     /// Gives the session a table from before the restart, which does not list this incarnation. It

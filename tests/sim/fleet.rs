@@ -211,3 +211,13 @@ fn the_wait_for_an_absent_replica_does_not_restart_at_a_third_owner() {
 fn an_unreachable_leader_does_not_remove_its_peers_in_turn() {
     seeds_hold(&[23_872]);
 }
+
+#[test]
+fn a_lost_claim_from_a_fast_clock_does_not_hide_its_replacement() {
+    seeds_hold(&[500_009, 500_035, 500_096, 500_391]);
+}
+
+#[test]
+fn bolt_clients_get_the_time_to_notice_a_silent_node() {
+    holds(4, |_| true, owners::run_silent_loss);
+}

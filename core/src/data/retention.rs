@@ -9,13 +9,15 @@ pub(super) mod protection;
 pub(super) mod restart;
 mod restart_grace;
 pub(super) mod revocation;
+mod silence;
 mod withheld;
 
 use std::time::Duration;
 
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::limits;
-use crate::machine::Instant;
+use crate::machine::{Instant, Now};
+use crate::meta::membership::AbsentNode;
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 
@@ -75,6 +77,13 @@ impl Default for Retention {
 impl Retention {
     pub(super) fn set_session_grace(&mut self, grace: Duration) {
         self.session_grace = grace;
+    }
+
+    /// An operator who has shortened the grace period wants that for silent nodes too.
+    pub(super) fn set_silent_sessions(&mut self, now: Now, silent: &[AbsentNode]) {
+        if self.session_grace >= limits::GRACE {
+            self.cluster_graces.set_silent_sessions(now, silent);
+        }
     }
 
     pub(super) fn set_paused(&mut self, is_paused: bool) {

@@ -14,6 +14,7 @@ use crate::gateway::stored::{
 };
 use crate::history::Cause;
 use crate::machine::Instant;
+use crate::meta::cluster_settings::absent_nodes_id;
 use crate::meta::{MetaCommand, MetaState, drained};
 use crate::model::names::DataInfoId;
 use crate::session::{self, Session};
@@ -42,6 +43,9 @@ impl<O: Observer> Engine<O> {
         if let Some(id) = id {
             self.stored()
                 .update(|listing, core| listing.on_changed(&id, core));
+            if id == absent_nodes_id() {
+                self.update_silent_sessions();
+            }
         }
     }
 
@@ -50,6 +54,7 @@ impl<O: Observer> Engine<O> {
         self.stored()
             .update(|listing, core| listing.on_replaced(core.meta(), &state));
         self.enqueue(session::Event::MetaState(state));
+        self.update_silent_sessions();
     }
 
     /// The persistent instances of this core's services.

@@ -17,6 +17,9 @@ pub const TOMBSTONES_MAX: usize = 100_000;
 pub const TOMBSTONES_NAME_BYTES_MAX: usize = 32 << 20;
 /// Grace period for the publishers of a connection that we closed.
 pub const GRACE: Duration = Duration::from_secs(15);
+/// Grace period for the Bolt publishers of a node that fell silent. SOFARegistry's Java client can
+/// reconnect to a frozen node until it refreshes its server list, which it does every 30 s.
+pub const SILENT_NODE_GRACE: Duration = Duration::from_secs(75);
 /// Maximum size of a journal record. A frame, its strings repeated through references, and a header
 /// per string total less than three frames.
 pub const JOURNAL_RECORD_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;

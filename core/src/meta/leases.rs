@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::cluster::NodeRecord;
-use crate::limits::{LEASE_CHECK_DELAY_MAX, LEASE_RENEW_INTERVAL, LEASE_TTL};
+use crate::limits::{ABSENT_NODES_MAX, LEASE_CHECK_DELAY_MAX, LEASE_RENEW_INTERVAL, LEASE_TTL};
 use crate::machine::Instant;
 use crate::model::names::NodeId;
 
@@ -23,6 +23,8 @@ pub struct NodeLeases {
     suspected: BTreeMap<NodeId, u64>,
     /// When nodes were declared down, within the last lease period.
     declared_down: VecDeque<Instant>,
+    /// The latest incarnations that were declared down without being suspected.
+    silent: VecDeque<(NodeId, u64)>,
 }
 
 impl NodeLeases {
@@ -111,7 +113,17 @@ impl NodeLeases {
             .collect();
         // Bounded by a third of the nodes.
         self.declared_down.extend(gone.iter().map(|_| now));
+        let unsuspected = gone.iter().filter(|(id, _)| !suspected.contains_key(id));
+        // Bounded by `ABSENT_NODES_MAX`: the oldest make room.
+        self.silent.extend(unsuspected);
+        self.silent
+            .drain(..self.silent.len().saturating_sub(ABSENT_NODES_MAX));
         gone
+    }
+
+    /// Whether this leader has declared the node down only because its lease expired.
+    pub(crate) fn fell_silent(&self, node: &NodeRecord) -> bool {
+        self.silent.contains(&(node.id, node.incarnation))
     }
 }
 
@@ -169,6 +181,7 @@ mod tests {
 
         assert!(run(&mut leases, &all, 0..1_800, &[1, 2]).is_empty());
         assert_eq!(run(&mut leases, &all, 1_800..2_100, &[1, 2]), [3]);
+        assert!(leases.fell_silent(&all[2]));
     }
 
     #[test]
@@ -183,6 +196,7 @@ mod tests {
         leases.trust(NodeId(2));
 
         assert_eq!(leases.expired(at(700), 2, all.iter()), [(NodeId(3), 30)]);
+        assert!(!leases.fell_silent(&all[2]));
     }
 
     #[test]

@@ -36,8 +36,8 @@ use crate::machine::{Instant, Machine, Now};
 use crate::meta::MetaCommand;
 use crate::model::names::NodeId;
 
-pub(crate) use absent::lacks_session_node;
 pub use absent::{AbsentNode, forget_absent_node};
+pub(crate) use absent::{lacks_session_node, silent_session_nodes};
 pub use cores::CoreWatch;
 pub use event::{Action, Event, LocalStatus, Notice, Source};
 pub use health::Problem;
@@ -522,7 +522,7 @@ impl Machine for Membership {
             self.leader.board.record(time, turn.me.id, report);
             let summary = self.leader.lead(turn, term, &self.health, &self.departures);
             self.is_dirty = self.reporter.on_summary(time, summary);
-            self.departures.store(turn, voters);
+            self.departures.store(turn, voters, &self.leader.leases);
             self.slots.plan(turn, &self.leader.board);
         } else {
             self.leader.step_down(turn);

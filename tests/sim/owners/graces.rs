@@ -3,14 +3,17 @@
 //! In other worlds every client returns, and timeouts count from the last fault. Here they count from the
 //! loss of the session.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::support::tables::Seed;
 
+use super::invariants::PublisherId;
 use super::nodes::{CLIENTS, ClusterWorld};
 use super::omissions::OmittedRule;
+use super::processes::DownNode;
 use super::scenario::Scenario;
 use super::{NEVER, TICK};
 
@@ -32,7 +35,7 @@ pub(crate) fn run_moves_in_grace(seed: u64, omitted: Option<OmittedRule>) -> Res
     }
     world.run_until_quiet()?;
 
-    let deadline = world.kill_with_clients(node)? + limits::GRACE;
+    let deadline = world.kill_with_clients(node, |_| ())? + limits::GRACE;
     while world.now.monotonic + FAILOVER_TIME < deadline {
         if world.is_stable() && world.is_everyone_ready() {
             node = (node + 1) % world.processes.len();
@@ -51,11 +54,48 @@ pub(crate) fn run_moves_in_grace(seed: u64, omitted: Option<OmittedRule>) -> Res
     world.run_until_quiet()
 }
 
+/// Loses a host whose clients never reconnect. Fails unless they stay listed for as long as a client can
+/// need to notice that, and no longer.
+pub(crate) fn run_silent_loss(seed: u64) -> Result<(), String> {
+    // Only worlds with a fleet pass the settings to their engines.
+    let scenario = Scenario {
+        has_fleet: true,
+        ..Scenario::three_nodes()
+    };
+    let mut world = ClusterWorld::of(scenario, seed, None, Seed(seed));
+    let node = world.random.index(world.processes.len());
+    world.calm_down();
+    for client in &mut world.clients[..DEAD_CLIENTS] {
+        client.only_node = Some(node);
+    }
+    world.run_until_quiet()?;
+    let listed = world.listed_dead();
+    assert!(!listed.is_empty(), "the seed has no publisher on that node");
+
+    let stay_silent = |down: &mut DownNode| (down.detected_at, down.restarts_at) = (None, NEVER);
+    let deadline = world.kill_with_clients(node, stay_silent)? + limits::SILENT_NODE_GRACE;
+    while world.now.monotonic + FAILOVER_TIME < deadline {
+        world.tick(TICK)?;
+    }
+    if world.listed_dead() != listed {
+        world.report("a client of a silent node is not awaited".to_owned());
+    }
+    while world.now.monotonic < deadline + FAILOVER_TIME {
+        world.tick(TICK)?;
+    }
+    world.check_dead_are_gone();
+    world.tick(TICK)
+}
+
 impl ClusterWorld {
     /// Returns when the session of the node has left the cluster.
-    fn kill_with_clients(&mut self, node: usize) -> Result<Instant, String> {
+    fn kill_with_clients(
+        &mut self,
+        node: usize,
+        adjust: fn(&mut DownNode),
+    ) -> Result<Instant, String> {
         let incarnation = self.process(node).incarnation();
-        self.crash(node);
+        adjust(self.crash(node));
         for client in &mut self.clients[..DEAD_CLIENTS] {
             client.reconnects_at = NEVER;
         }
@@ -68,15 +108,18 @@ impl ClusterWorld {
         Ok(self.now.monotonic)
     }
 
-    fn check_dead_are_gone(&mut self) {
-        let listed = self
-            .subscribers
+    fn listed_dead(&self) -> BTreeSet<PublisherId> {
+        self.subscribers
             .iter()
             .filter(|it| it.connection.is_some())
             .flat_map(|it| it.pushed.values())
             .flat_map(|it| it.list.keys().copied())
-            .find(|id| id.client < DEAD_CLIENTS);
-        if let Some(id) = listed {
+            .filter(|id| id.client < DEAD_CLIENTS)
+            .collect()
+    }
+
+    fn check_dead_are_gone(&mut self) {
+        if let Some(id) = self.listed_dead().first() {
             self.report(format!("{id} is listed after its grace period"));
         }
     }

@@ -24,7 +24,9 @@ pub(in crate::data) fn expire_sessions(
     if expired.is_empty() {
         return;
     }
-    let is_expired = |holder| expired.contains(&GraceGroup::of(holder));
+    let silent = &state.retention.cluster_graces.silent;
+    let is_expired =
+        |holder| expired.contains(&GraceGroup::of(holder)) && !silent.awaits(now.monotonic, holder);
     for (service, register_id, removal) in state.datums.removals_in(slot, is_expired, false) {
         writer.remove(now, service, register_id, &removal, Cause::GraceExpired);
     }

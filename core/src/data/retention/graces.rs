@@ -11,10 +11,12 @@ use std::time::Duration;
 use crate::cluster::deadlines::{GraceGroup, ReplayedDeadline, SlotDeadlines, TimeLeft};
 use crate::cluster::slots::{SessionNode, Slot, SlotTable};
 use crate::limits;
-use crate::machine::Instant;
+use crate::machine::{Instant, Now};
+use crate::meta::membership::AbsentNode;
 use crate::model::names::{ClientClass, DataInfoId, Incarnation};
 use crate::model::publisher::Holder;
 
+use super::silence::SilentSessions;
 use crate::data::datum::Datum;
 use crate::data::report::DataReport;
 use crate::data::store::DatumStore;
@@ -52,6 +54,7 @@ pub(in crate::data) struct GracePeriods {
     /// When to look for expired claims in one slot, or in all.
     checks: BTreeSet<(Instant, Option<Slot>)>,
     replayed: Option<ReplayedGrace>,
+    pub(super) silent: SilentSessions,
     /// Until when a lost session may return with the claims that it has accepted meanwhile.
     pub(super) return_expected_until: Instant,
 }
@@ -108,6 +111,12 @@ impl GracePeriods {
             let deadline = *self.lost.entry(group).or_insert(now + group.length(grace));
             self.checks.insert((deadline, None));
         }
+    }
+
+    pub(super) fn set_silent_sessions(&mut self, now: Now, silent: &[AbsentNode]) {
+        self.silent.update(now, silent);
+        let running = self.silent.deadlines().filter(|&at| now.monotonic < at);
+        self.checks.extend(running.map(|at| (at, None)));
     }
 
     /// Forgets old deadlines, and those of the sessions in `table`. A session that is up in the same

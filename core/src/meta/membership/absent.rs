@@ -18,6 +18,9 @@ pub struct AbsentNode {
     pub since_ms: u64,
     /// Whether it failed. Otherwise it was stopped or drained.
     pub has_failed: bool,
+    /// Whether its lease expired without a sign that its process has exited. Its clients may still be connected.
+    #[serde(default)]
+    pub is_silent: bool,
 }
 
 /// The stored nodes. A value that cannot be parsed counts as empty.
@@ -52,4 +55,11 @@ pub(crate) fn lacks_session_node(settings: &MetaState) -> bool {
     nodes
         .iter()
         .any(|it| it.has_failed && it.node.roles.session)
+}
+
+/// The session nodes that fell silent and have not returned.
+pub(crate) fn silent_session_nodes(settings: &MetaState) -> Vec<AbsentNode> {
+    let mut nodes = load(settings);
+    nodes.retain(|it| it.is_silent && it.node.roles.session);
+    nodes
 }

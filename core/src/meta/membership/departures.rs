@@ -15,6 +15,7 @@ use crate::limits;
 use crate::meta::cluster::{ClusterCommand, ClusterState, NodeRecord};
 use crate::meta::cluster_settings::absent_nodes_id;
 use crate::meta::drained;
+use crate::meta::leases::NodeLeases;
 use crate::model::names::NodeId;
 
 #[derive(Debug, Default)]
@@ -161,7 +162,7 @@ impl Departures {
     }
 
     /// Brings the stored value up to date. Only the leader does.
-    pub(super) fn store(&self, turn: &mut Turn<'_>, voters: &[NodeId]) {
+    pub(super) fn store(&self, turn: &mut Turn<'_>, voters: &[NodeId], leases: &NodeLeases) {
         if !turn.is_tick || !turn.is_member() {
             return;
         }
@@ -181,6 +182,7 @@ impl Departures {
                     node: node.clone(),
                     since_ms: departure.at_ms.unwrap_or(turn.wall_ms),
                     has_failed: departure.is_failure,
+                    is_silent: leases.fell_silent(node),
                 });
             }
         }

@@ -281,6 +281,7 @@ fn absent_nodes_are_named_without_a_leader_and_only_those_without_a_vote_are_for
             node,
             since_ms: 1,
             has_failed,
+            is_silent: false,
         }
     };
     cluster.absent = vec![

@@ -126,6 +126,7 @@ fn an_override_outlasts_a_partition_that_hides_its_instance() {
         node,
         since_ms: 0,
         has_failed: true,
+        is_silent: false,
     };
     let (mut cluster, ..) = watching();
     let publisher = cluster.open(A);
