@@ -44,6 +44,9 @@ pub mod meta;
 
 pub mod cluster;
 
+// Which requests start, wait or are refused when a core is saturated.
+pub mod admission;
+
 // Which instance joined or left a list, when and why.
 pub mod history;
 

@@ -4,6 +4,7 @@
 //! A "turn" is one iteration of a core's event loop.
 
 mod admin;
+mod admission;
 mod catalog;
 mod client;
 mod cluster;
@@ -29,6 +30,7 @@ mod state_transfer;
 mod stored;
 
 pub use admin::*;
+pub use admission::*;
 pub use catalog::*;
 pub use client::*;
 pub use cluster::*;

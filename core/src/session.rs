@@ -25,6 +25,7 @@ mod service_side;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::admission::WorkProgress;
 use crate::cluster::link::PeerProtocols;
 use crate::cluster::peer_message::RetainedPuts;
 use crate::cluster::slots::SlotTable;
@@ -204,6 +205,12 @@ impl Session {
     pub fn has_credit(&self, data_info_id: &DataInfoId, ahead: usize) -> bool {
         self.connection_side
             .has_credit(&self.context.identity, data_info_id, ahead)
+    }
+
+    /// How many registrations and removals of this core's clients have begun, and have been answered.
+    #[inline]
+    pub fn registration_progress(&self) -> WorkProgress {
+        self.connection_side.progress
     }
 
     /// Appends the per-connection bytes of a push to `out`, and returns what must follow them.

@@ -21,6 +21,7 @@ const ORDER: [(&str, &[&str]); 4] = [
             "auth",
             "meta",
             "cluster",
+            "admission",
             "history",
             "protocol",
             "model",

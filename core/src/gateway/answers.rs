@@ -52,6 +52,24 @@ pub fn refused(sdk: Sdk, call: CallType, kind: RefusalKind) -> Failure {
     }
 }
 
+/// Whether an overloaded node may refuse a call. If not, the call waits until it can be served, and takes
+/// effect even if its client has stopped waiting.
+pub fn may_shed(sdk: Sdk, call: CallType) -> bool {
+    match call {
+        // Java repeats these within seconds. Go 2.2 would give them up, Go 2.3 would repeat all its others
+        // too, Python would wait 30 s, and Rust would return an empty list.
+        CallType::Instance
+        | CallType::BatchInstance
+        | CallType::Subscribe
+        | CallType::Config(ConfigResponseKind::Listen) => {
+            matches!(sdk, Sdk::Java(_) | Sdk::Unknown)
+        }
+        // Spring Cloud Gateway would drop all its routes, and a failed health check ends a connection.
+        CallType::ServiceList | CallType::Check => false,
+        CallType::Query | CallType::Config(_) | CallType::Unknown => true,
+    }
+}
+
 /// The answer to a call that cannot be decoded. No retry can cure that.
 pub fn undecodable(sdk: Sdk, error: &NacosRequestError) -> Failure {
     Failure {

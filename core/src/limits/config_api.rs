@@ -57,8 +57,6 @@ pub const CONFIG_POLL_WAIT_MIN: Duration = Duration::from_secs(10);
 pub const CONFIG_POLL_WAIT_MAX: Duration = Duration::from_secs(300);
 /// How long the refusal of a long poll is held back. The Java 1.x and Node SDKs poll again at once.
 pub const CONFIG_POLL_REFUSAL_DELAY: Duration = Duration::from_secs(2);
-/// Maximum number of one core's writes that are in progress. They share Raft commits.
-pub const CONFIG_WRITES_PER_CORE_MAX: usize = 1_024;
 /// Maximum size of the content in one core's waiting and running writes.
 pub const CONFIG_WRITE_BYTES_PER_CORE_MAX: usize = 32 << 20;
 /// Maximum size of the encoded entries that a core keeps, for up to a second, so that all clients

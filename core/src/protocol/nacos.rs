@@ -19,6 +19,7 @@ mod multipart;
 pub mod payload;
 pub mod persistent;
 pub mod placeholder;
+pub mod preview;
 mod raw_instance;
 pub mod ref_time;
 pub mod request;

@@ -35,7 +35,7 @@ pub use cancel_address_request::CancelAddressRequest;
 pub use configurator_register::ConfiguratorRegister;
 pub use credentials::Credentials;
 pub use error::MessageError;
-pub use glance::Glance;
+pub use glance::{Glance, is_unregistration};
 pub use publisher_register::PublisherRegister;
 pub use received_config_data::ReceivedConfigData;
 pub use received_data::ReceivedData;

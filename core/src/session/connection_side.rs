@@ -18,6 +18,7 @@ mod subscriptions;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use crate::admission::WorkProgress;
 use crate::gateway::Revocation;
 use crate::limits;
 use crate::machine::{Instant, Now};
@@ -62,6 +63,8 @@ pub(super) struct ConnectionSide {
     connections: ConnectionTable,
     pushes: PushScheduler,
     credits: Credits,
+    /// The clients' registrations and removals that went to a home core, and their results.
+    pub(super) progress: WorkProgress,
     /// The other data centers that subscribers see, in the order in which they are reported.
     centers: Vec<Name>,
     /// Clients that were blocked and may subscribe again. They may still hold an empty list.
@@ -82,6 +85,7 @@ impl ConnectionSide {
                 options.memory.share(),
             ),
             credits: Credits::new(cores),
+            progress: WorkProgress::default(),
             centers: Vec::new(),
             unblocked: ClientSelector::default(),
             revoked: RevokedRegistrations::default(),
@@ -170,7 +174,9 @@ impl ConnectionSide {
             return Ok(self.on_unpublish(context, index, origin, info));
         };
         context.stats.requests_publish += 1;
-        self.on_publish(now, context, index, origin, info, boxes)
+        let result = self.on_publish(now, context, index, origin, info, boxes);
+        self.progress.started += u64::from(result.is_ok());
+        result
     }
 
     /// Redirects the subscription of a blocked client to the empty list.
@@ -308,6 +314,8 @@ impl ConnectionSide {
                 if !context.is_local(home) {
                     self.credits.refund(home, origin.credit.into());
                 }
+                // The check of a lease is not counted, and is answered only if it had to register.
+                self.progress.finished = self.progress.started.min(self.progress.finished + 1);
                 let response = match outcome {
                     Ok(change) => {
                         self.count_publisher(origin.connect_id, change);

@@ -62,19 +62,20 @@ impl CallType {
         }
     }
 
-    /// The type of a call whose body cannot be decoded.
-    pub(super) fn named(request_type: &str) -> Self {
+    /// The type of a call whose body is not decoded.
+    #[inline]
+    pub(super) fn named(request_type: &[u8]) -> Self {
         match request_type {
-            "ServerCheckRequest" | "HealthCheckRequest" => Self::Check,
-            "InstanceRequest" | "PersistentInstanceRequest" => Self::Instance,
-            "BatchInstanceRequest" => Self::BatchInstance,
-            "SubscribeServiceRequest" => Self::Subscribe,
-            "ServiceQueryRequest" => Self::Query,
-            "ServiceListRequest" => Self::ServiceList,
-            "ConfigQueryRequest" => Self::Config(ConfigResponseKind::Query),
-            "ConfigPublishRequest" => Self::Config(ConfigResponseKind::Publish),
-            "ConfigRemoveRequest" => Self::Config(ConfigResponseKind::Remove),
-            "ConfigBatchListenRequest" => Self::Config(ConfigResponseKind::Listen),
+            b"ServerCheckRequest" | b"HealthCheckRequest" => Self::Check,
+            b"InstanceRequest" | b"PersistentInstanceRequest" => Self::Instance,
+            b"BatchInstanceRequest" => Self::BatchInstance,
+            b"SubscribeServiceRequest" => Self::Subscribe,
+            b"ServiceQueryRequest" => Self::Query,
+            b"ServiceListRequest" => Self::ServiceList,
+            b"ConfigQueryRequest" => Self::Config(ConfigResponseKind::Query),
+            b"ConfigPublishRequest" => Self::Config(ConfigResponseKind::Publish),
+            b"ConfigRemoveRequest" => Self::Config(ConfigResponseKind::Remove),
+            b"ConfigBatchListenRequest" => Self::Config(ConfigResponseKind::Listen),
             _ => Self::Unknown,
         }
     }

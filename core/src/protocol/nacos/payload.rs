@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
+use prost::encoding::{
+    WireType, decode_key, decode_varint, encode_key, encode_varint, encoded_len_varint,
+};
 
 /// The type and the sender of a message.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -71,6 +73,29 @@ impl GrpcMessage {
     }
 }
 
+/// The type of a message, found without decoding it. It is empty if the message is invalid.
+#[inline]
+pub(super) fn peek_type(message: &[u8]) -> &[u8] {
+    let metadata = peek_field(2, message);
+    metadata
+        .and_then(|it| peek_field(3, it))
+        .unwrap_or_default()
+}
+
+/// The first field with this tag. All fields of a payload have a length.
+#[inline]
+fn peek_field(wanted: u32, mut message: &[u8]) -> Option<&[u8]> {
+    while let (tag, WireType::LengthDelimited) = decode_key(&mut message).ok()? {
+        let len = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
+        let (field, rest) = message.split_at_checked(len)?;
+        if tag == wanted {
+            return Some(field);
+        }
+        message = rest;
+    }
+    None
+}
+
 /// The encoded length of a field with `len` bytes of content.
 fn field_bytes(len: usize) -> usize {
     1 + encoded_len_varint(len as u64) + len
@@ -95,6 +120,8 @@ mod tests {
         let whole = [&message.own[..], &message.shared[..]].concat();
         let payload = Payload::decode(&whole[..]).expect("a payload");
 
+        assert_eq!(peek_type(&whole), b"Kind");
+        assert_eq!(peek_type(&whole[..5]), b"");
         assert_eq!(message.len(), whole.len());
         assert_eq!(payload.metadata.expect("there").r#type, "Kind");
         assert_eq!(payload.body.expect("there").value, text + "shared");

@@ -225,7 +225,7 @@ impl NacosCall {
         };
         let RequestId { request_id } = parse(&body).unwrap_or_default();
         (
-            CallType::named(&metadata.r#type),
+            CallType::named(metadata.r#type.as_bytes()),
             request_id.unwrap_or_default(),
         )
     }

@@ -1,4 +1,4 @@
-//! Extracts truncated names from a refused registration for the log, without validating it.
+//! Looks into a registration without validating it: for the log, and for admission control.
 
 use super::fields::read_message;
 use crate::protocol::bolt::Frame;
@@ -33,6 +33,12 @@ impl Glance {
         });
         glance
     }
+}
+
+/// Whether a frame looks like the end of a registration, which has this `eventType`. Published data can
+/// imitate that, which only changes its place in a queue.
+pub fn is_unregistration(frame: &Frame<'_>) -> bool {
+    memchr::memmem::find(frame.content, b"\x0aUNREGISTER").is_some()
 }
 
 /// Truncates a name for the log.

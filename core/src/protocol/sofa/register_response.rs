@@ -102,6 +102,18 @@ pub fn write_refusal(out: &mut Vec<u8>, request: &Frame<'_>, reason: &dyn Displa
     Head::answer(request, Status::Success, CLASS).write(out, |out| response.encode(out));
 }
 
+/// Like [`write_refusal`], for a request that the client must repeat.
+pub fn write_retry(out: &mut Vec<u8>, request: &Frame<'_>, reason: &str) {
+    if matches!(request.kind, Kind::OneWay { .. }) {
+        return;
+    }
+    let response = RegisterResponse {
+        message: Some(reason.into()),
+        ..RegisterResponse::default()
+    };
+    Head::answer(request, Status::Success, CLASS).write(out, |out| response.encode(out));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

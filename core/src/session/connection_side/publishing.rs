@@ -118,6 +118,7 @@ impl ConnectionSide {
         info: RegistrationInfo,
     ) -> HomeMessage {
         context.stats.requests_unpublish += 1;
+        self.progress.started += 1;
         let home = context.identity.home(&info.data_info_id);
         let message = ToHome::Unregister {
             origin,
@@ -136,6 +137,7 @@ impl ConnectionSide {
         cause: Cause,
     ) -> HomeMessage {
         context.stats.requests_unpublish += 1;
+        self.progress.started += 1;
         let home = context.identity.home(&info.data_info_id);
         let message = ToHome::Withdraw {
             cause,

@@ -1,0 +1,334 @@
+use super::*;
+use crate::model::names::{ConnectId, CoreId};
+use crate::support::address_key::AddressKey;
+
+use AdmissionDecision::{Refuse, Start};
+
+const MS: Duration = Duration::from_millis(1);
+const IN_TIME: Duration = Duration::from_secs(3);
+
+fn at(ms: u32) -> Instant {
+    Instant::default() + MS * (10_000 + ms)
+}
+
+fn traits(client: u32, class: WorkClass) -> RequestTraits {
+    let id = ConnectId {
+        core: CoreId(0),
+        slot: client,
+        generation: 1,
+    };
+    RequestTraits {
+        source: RequestSource::Connection(id),
+        class,
+        is_deregistration: false,
+        is_refusable: true,
+        bytes: 0,
+    }
+}
+
+fn registration(client: u32) -> RequestTraits {
+    traits(client, WorkClass::Registration)
+}
+
+fn control<T>() -> AdmissionControl<T> {
+    AdmissionControl::new(Seed(1), 32 << 20)
+}
+
+fn release<T>(
+    control: &mut AdmissionControl<T>,
+    now: Instant,
+    conditions: TurnConditions,
+) -> Vec<AdmissionDecision<T>> {
+    let mut decisions = Vec::new();
+    control.begin_turn(now, &conditions);
+    control.release(&mut decisions);
+    decisions
+}
+
+fn unconfirmed(started: u64) -> TurnConditions {
+    TurnConditions {
+        registrations: WorkProgress {
+            started,
+            finished: 0,
+        },
+        ..TurnConditions::default()
+    }
+}
+
+/// A core on which a read takes a millisecond, and a refusal a tenth of that.
+struct SlowCore {
+    control: AdmissionControl<(u32, Instant)>,
+    now: Instant,
+    has_slept: bool,
+}
+
+#[derive(Debug, Default)]
+struct Outcomes {
+    in_time: u32,
+    refused: u32,
+    refused_of_light_client: u32,
+    longest: Duration,
+}
+
+impl SlowCore {
+    const LIGHT_CLIENT: u32 = 0;
+
+    fn new() -> Self {
+        Self {
+            control: control(),
+            now: at(0),
+            has_slept: true,
+        }
+    }
+
+    /// Offers `rate` reads a second from `clients` connections. One a second is from the light client.
+    fn offer(&mut self, rate: u32, clients: u32, seconds: u32) -> Outcomes {
+        let began_at = self.now;
+        let sent_at = |number| began_at + Duration::from_secs(1) * number / rate;
+        let (mut outcomes, mut number) = (Outcomes::default(), 0);
+        while number < rate * seconds {
+            let conditions = TurnConditions {
+                has_slept: self.has_slept,
+                ..TurnConditions::default()
+            };
+            self.control.begin_turn(self.now, &conditions);
+            let mut decisions = Vec::new();
+            while sent_at(number) <= self.now {
+                let client = if number % rate == 0 {
+                    Self::LIGHT_CLIENT
+                } else {
+                    1 + number % clients
+                };
+                let request = (client, sent_at(number));
+                if self.control.try_start(WorkClass::Read) {
+                    decisions.push(Start(request));
+                } else {
+                    let held =
+                        self.control
+                            .hold(self.now, traits(client, WorkClass::Read), request);
+                    decisions.extend(held.err().map(Refuse));
+                }
+                number += 1;
+            }
+            self.control.release(&mut decisions);
+            self.carry_out(&decisions, &mut outcomes);
+        }
+        outcomes
+    }
+
+    fn carry_out(
+        &mut self,
+        decisions: &[AdmissionDecision<(u32, Instant)>],
+        outcomes: &mut Outcomes,
+    ) {
+        let costs = decisions
+            .iter()
+            .map(|it| if matches!(it, Start(_)) { MS } else { MS / 10 });
+        self.now = self.now + costs.sum::<Duration>().max(MS);
+        self.has_slept = decisions.is_empty();
+        for decision in decisions {
+            let (&Start((client, sent_at)) | &Refuse((client, sent_at))) = decision;
+            let time = self.now.since(sent_at);
+            let is_refused = matches!(decision, Refuse(_));
+            outcomes.longest = outcomes.longest.max(time);
+            outcomes.in_time += u32::from(!is_refused && time <= IN_TIME);
+            outcomes.refused += u32::from(is_refused);
+            outcomes.refused_of_light_client +=
+                u32::from(is_refused && client == Self::LIGHT_CLIENT);
+        }
+    }
+}
+
+#[test]
+fn nothing_is_refused_below_capacity() {
+    let outcomes = SlowCore::new().offer(900, 200, 20);
+
+    assert_eq!((outcomes.in_time, outcomes.refused), (18_000, 0));
+}
+
+#[test]
+fn overload_keeps_most_of_the_capacity_and_every_response_is_in_time() {
+    for clients in [1, 200, 100_000] {
+        let outcomes = SlowCore::new().offer(2_500, clients, 20);
+
+        assert!(outcomes.in_time > 16_000, "{clients}: {outcomes:?}");
+        assert!(outcomes.longest < IN_TIME, "{clients}: {outcomes:?}");
+    }
+}
+
+#[test]
+fn flooding_clients_cost_a_light_client_nothing() {
+    for clients in [1, 600] {
+        let outcomes = SlowCore::new().offer(5_000, clients, 20);
+
+        assert!(outcomes.refused > 0);
+        assert_eq!(outcomes.refused_of_light_client, 0, "{clients}");
+    }
+}
+
+#[test]
+fn a_core_recovers_within_three_seconds() {
+    let mut core = SlowCore::new();
+    core.offer(2_500, 200, 20);
+    core.offer(500, 200, 3);
+
+    let outcomes = core.offer(500, 200, 5);
+
+    assert_eq!(outcomes.refused, 0);
+    assert!(outcomes.longest < 100 * MS, "{outcomes:?}");
+}
+
+#[test]
+fn registrations_in_progress_follow_the_speed_of_their_owner() {
+    for per_turn in [5, 500] {
+        let (mut control, mut conditions) = (control::<()>(), TurnConditions::default());
+        for turn in 0..1_000 {
+            let progress = &mut conditions.registrations;
+            progress.finished = progress.started.min(progress.finished + per_turn);
+            control.begin_turn(at(10 * turn), &conditions);
+            while control.try_start(WorkClass::Registration) {
+                conditions.registrations.started += 1;
+            }
+        }
+
+        let WorkProgress { started, finished } = conditions.registrations;
+        assert!(finished > 990 * per_turn, "the owner was idle");
+        assert!(
+            started - finished < 100 * per_turn,
+            "over a second of work waits"
+        );
+    }
+}
+
+#[test]
+fn a_busy_owner_holds_up_only_registrations_and_a_silent_one_nothing() {
+    let mut control = control::<()>();
+
+    control.begin_turn(at(0), &unconfirmed(1_000));
+    assert_eq!(
+        WorkClass::ALL.map(|it| control.try_start(it)),
+        [true, false, true, true]
+    );
+
+    control.begin_turn(
+        at(1),
+        &TurnConditions {
+            has_silent_peer: true,
+            ..unconfirmed(1_000)
+        },
+    );
+    assert!(control.try_start(WorkClass::Registration));
+}
+
+#[test]
+fn a_deregistration_goes_first_but_stays_behind_its_own_registration() {
+    let mut control = control();
+    let deregistration = RequestTraits {
+        is_deregistration: true,
+        ..registration(2)
+    };
+    for (traits, name) in [
+        (registration(1), "other"),
+        (registration(2), "put"),
+        (deregistration, "remove"),
+    ] {
+        assert_eq!(control.hold(at(0), traits, name), Ok(()));
+    }
+
+    assert!(!control.try_start(WorkClass::Registration));
+    assert_eq!(
+        release(&mut control, at(1), unconfirmed(0)),
+        ["put", "remove", "other"].map(Start)
+    );
+}
+
+#[test]
+fn a_request_whose_client_would_not_retry_outlasts_its_deadline() {
+    let mut control = control();
+    assert_eq!(control.hold(at(0), registration(1), "java"), Ok(()));
+    assert_eq!(
+        control.hold(
+            at(0),
+            RequestTraits {
+                is_refusable: false,
+                ..registration(2)
+            },
+            "go"
+        ),
+        Ok(())
+    );
+
+    assert_eq!(release(&mut control, at(1_900), unconfirmed(1_000)), []);
+    assert_eq!(control.next_timeout(), Some(at(2_000)));
+    assert_eq!(
+        release(&mut control, at(2_100), unconfirmed(1_000)),
+        [Refuse("java")]
+    );
+    assert_eq!(
+        release(&mut control, at(9_000), unconfirmed(1_000)),
+        [Start("go")]
+    );
+    assert_eq!(control.next_timeout(), None);
+}
+
+#[test]
+fn a_close_leaves_only_the_deregistrations() {
+    let mut control = control();
+    for is_deregistration in [false, true, false] {
+        assert_eq!(
+            control.hold(
+                at(0),
+                RequestTraits {
+                    is_deregistration,
+                    ..registration(1)
+                },
+                is_deregistration
+            ),
+            Ok(())
+        );
+    }
+
+    assert_eq!(control.on_closed(registration(1).source), [true]);
+    assert_eq!((control.waiting_count(), control.waiting_bytes()), (0, 0));
+    assert_eq!(release(&mut control, at(1), unconfirmed(0)), []);
+}
+
+#[test]
+fn one_client_cannot_take_all_memory() {
+    let mut control =
+        AdmissionControl::new(Seed(1), 100 * limits::ADMISSION_REQUEST_OVERHEAD_BYTES);
+
+    let of_one = (0..200)
+        .filter(|_| control.hold(at(0), registration(0), ()).is_ok())
+        .count();
+    let of_others = (1..200)
+        .filter(|&client| control.hold(at(0), registration(client), ()).is_ok())
+        .count();
+
+    assert_eq!((of_one, of_others), (75, 25));
+    assert_eq!(control.counts().refused, [0, 299, 0, 0]);
+}
+
+#[test]
+fn the_newest_handshake_goes_first_once_the_oldest_is_stale() {
+    let mut control = control();
+    let source = RequestSource::Address(AddressKey::exact([10, 0, 0, 1].into()));
+    for ms in [0, 1_000, 2_000] {
+        assert_eq!(
+            control.hold(
+                at(ms),
+                RequestTraits {
+                    source,
+                    ..traits(0, WorkClass::Handshake)
+                },
+                ms
+            ),
+            Ok(())
+        );
+    }
+
+    assert_eq!(
+        release(&mut control, at(2_100), unconfirmed(0)),
+        [Refuse(0), Start(2_000), Start(1_000)]
+    );
+}

@@ -1,0 +1,85 @@
+//! Limits the requests that start in one turn, so that a saturated core keeps reading its links and sockets.
+//!
+//! Most of a request's cost comes after its start: in the engine, and in the kernel. So the budget is a
+//! count, which the length of each turn corrects for the next.
+
+use std::time::Duration;
+
+use super::TurnConditions;
+use crate::limits;
+
+/// A core that is behind with its sockets starts one in this many arrivals. Reading and refusing are not
+/// free, so starting fewer would gain little time.
+const ARRIVALS_PER_START: u64 = 4;
+
+#[derive(Debug)]
+pub(super) struct TurnBudget {
+    limit: u64,
+    spent: u64,
+    arrivals: u64,
+}
+
+impl Default for TurnBudget {
+    fn default() -> Self {
+        Self {
+            limit: limits::ADMISSION_STARTS_AFTER_SLEEP,
+            spent: 0,
+            arrivals: 0,
+        }
+    }
+}
+
+impl TurnBudget {
+    #[inline]
+    pub(super) fn left(&self) -> u64 {
+        self.limit.saturating_sub(self.spent)
+    }
+
+    #[inline]
+    pub(super) fn is_used(&self) -> bool {
+        self.spent > 0 || self.arrivals > 0
+    }
+
+    #[inline]
+    pub(super) fn spend(&mut self, cost: u64) {
+        self.spent += cost;
+    }
+
+    #[inline]
+    pub(super) fn on_arrival(&mut self) {
+        self.arrivals += 1;
+    }
+
+    #[inline]
+    pub(super) fn on_slept(&mut self) {
+        self.limit = self.limit.max(limits::ADMISSION_STARTS_AFTER_SLEEP);
+    }
+
+    /// Ends a turn of this length.
+    pub(super) fn adjust(
+        &mut self,
+        length: Duration,
+        is_shedding: bool,
+        conditions: &TurnConditions,
+    ) {
+        let spent = std::mem::take(&mut self.spent);
+        let arrivals = std::mem::take(&mut self.arrivals);
+        if conditions.has_slept {
+            return self.on_slept();
+        }
+        let target = if is_shedding {
+            limits::ADMISSION_TURN_WHEN_SHEDDING
+        } else {
+            limits::ADMISSION_TURN
+        };
+        // A short turn that has not used its budget says nothing about a larger one.
+        if spent >= self.limit || spent > 0 && length > target {
+            let fitting = u128::from(spent) * target.as_micros() / length.as_micros().max(1);
+            self.limit = u64::try_from(fitting).unwrap_or(u64::MAX).min(2 * spent);
+        }
+        if conditions.input_lag > limits::ADMISSION_SOCKET_LAG_MAX && arrivals > 0 {
+            self.limit = self.limit.min(arrivals / ARRIVALS_PER_START);
+        }
+        self.limit = self.limit.max(limits::ADMISSION_STARTS_MIN);
+    }
+}

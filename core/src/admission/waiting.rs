@@ -1,0 +1,286 @@
+//! The waiting requests of one class, and the order in which their sources are served.
+//!
+//! Each source stands in one of three lines. An SDK mostly waits for each response, so it has a single
+//! request and stands in a short line. A client that floods has several, and stands behind its like.
+
+use std::collections::VecDeque;
+
+use super::{AdmissionDecision, RequestSource, RequestTraits, WorkClass};
+use crate::limits;
+use crate::machine::Instant;
+use crate::support::tables::{Seed, SeededMap};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Line {
+    /// Sources with a deregistration, or with an overdue request that must not be refused.
+    Urgent,
+    /// Sources that had no waiting request before this one.
+    Single,
+    Backlog,
+}
+
+/// The order in which the lines are served. None can starve another.
+const SCHEDULE: [Line; 6] = [
+    Line::Urgent,
+    Line::Single,
+    Line::Urgent,
+    Line::Single,
+    Line::Urgent,
+    Line::Backlog,
+];
+
+#[derive(Debug)]
+struct WaitingRequest<T> {
+    request: T,
+    arrived_at: Instant,
+    traits: RequestTraits,
+}
+
+#[derive(Debug)]
+struct SourceQueue<T> {
+    requests: VecDeque<WaitingRequest<T>>,
+    deregistrations: usize,
+    line: Line,
+    /// Identifies its entry in that line. Its entries with other tickets are outdated.
+    ticket: u64,
+}
+
+/// The result of serving one source.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SourceVisit {
+    pub(super) started: u64,
+    pub(super) refused: u64,
+}
+
+#[derive(Debug, Default)]
+struct Lines {
+    entries: [VecDeque<(RequestSource, u64)>; 3],
+    last_ticket: u64,
+    /// The position in `SCHEDULE`.
+    cursor: usize,
+}
+
+/// The size of all waiting requests.
+#[derive(Debug, Default)]
+struct WaitingTotals {
+    requests: usize,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct WaitingRequests<T> {
+    sources: SeededMap<RequestSource, SourceQueue<T>>,
+    lines: Lines,
+    totals: WaitingTotals,
+}
+
+impl<T> WaitingRequests<T> {
+    pub(super) fn new(seed: Seed) -> Self {
+        Self {
+            sources: seed.map(),
+            lines: Lines::default(),
+            totals: WaitingTotals::default(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.totals.requests == 0
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.totals.requests
+    }
+
+    #[inline]
+    pub(super) fn bytes(&self) -> usize {
+        self.totals.bytes
+    }
+
+    pub(super) fn len_of(&self, source: RequestSource) -> usize {
+        self.sources.get(&source).map_or(0, |it| it.requests.len())
+    }
+
+    pub(super) fn push(&mut self, now: Instant, traits: RequestTraits, request: T) {
+        let queue = self
+            .sources
+            .entry(traits.source)
+            .or_insert_with(|| SourceQueue {
+                requests: VecDeque::new(),
+                deregistrations: 0,
+                line: Line::Single,
+                ticket: 0,
+            });
+        if traits.is_deregistration && queue.line != Line::Urgent {
+            self.lines.join(Line::Urgent, traits.source, queue);
+        } else if queue.requests.is_empty() {
+            self.lines.join(Line::Single, traits.source, queue);
+        }
+        queue.deregistrations += usize::from(traits.is_deregistration);
+        self.totals.requests += 1;
+        self.totals.bytes += traits.bytes + limits::ADMISSION_REQUEST_OVERHEAD_BYTES;
+        // Bounded by `AdmissionControl::hold`, which limits the bytes of all classes.
+        queue.requests.push_back(WaitingRequest {
+            request,
+            arrived_at: now,
+            traits,
+        });
+    }
+
+    /// Starts up to `room` requests of the next source. Those that arrived before `cutoff` are stale.
+    pub(super) fn visit_next(
+        &mut self,
+        room: u64,
+        cutoff: Instant,
+        out: &mut Vec<AdmissionDecision<T>>,
+    ) -> SourceVisit {
+        while let Some((source, ticket)) = self.lines.pop() {
+            let Some(queue) = self
+                .sources
+                .get_mut(&source)
+                .filter(|it| it.ticket == ticket)
+            else {
+                self.lines.repeat();
+                continue;
+            };
+            if queue.line == Line::Single && queue.requests.len() > 1 {
+                self.lines.join(Line::Backlog, source, queue);
+                self.lines.repeat();
+                continue;
+            }
+            let room = room.min(limits::ADMISSION_STARTS_PER_CLIENT as u64);
+            let visit = queue.serve(room, cutoff, &mut self.totals, out);
+            if queue.requests.is_empty() {
+                self.sources.remove(&source);
+            } else if queue.deregistrations > 0 {
+                self.lines.join(Line::Urgent, source, queue);
+            } else {
+                self.lines.join(Line::Backlog, source, queue);
+            }
+            return visit;
+        }
+        SourceVisit::default()
+    }
+
+    /// Refuses the requests that arrived before `cutoff`, and returns their number. One that must not be
+    /// refused makes its source urgent instead.
+    pub(super) fn expire(&mut self, cutoff: Instant, out: &mut Vec<AdmissionDecision<T>>) -> u64 {
+        let mut refused = 0;
+        for (source, ticket) in std::mem::take(&mut self.lines.entries)
+            .into_iter()
+            .flatten()
+        {
+            let Some(queue) = self
+                .sources
+                .get_mut(&source)
+                .filter(|it| it.ticket == ticket)
+            else {
+                continue;
+            };
+            let mut line = queue.line;
+            while let Some(oldest) = queue.requests.front().filter(|it| it.arrived_at < cutoff) {
+                if !oldest.traits.is_refusable {
+                    line = Line::Urgent;
+                    break;
+                }
+                refused += 1;
+                out.extend(
+                    queue
+                        .take(0, &mut self.totals)
+                        .map(AdmissionDecision::Refuse),
+                );
+            }
+            if queue.requests.is_empty() {
+                self.sources.remove(&source);
+            } else {
+                self.lines.join(line, source, queue);
+            }
+        }
+        refused
+    }
+
+    /// Drops the requests of a source, and returns the deregistrations among them.
+    pub(super) fn remove_source(&mut self, source: RequestSource) -> Vec<T> {
+        let mut deregistrations = Vec::new();
+        if let Some(mut queue) = self.sources.remove(&source) {
+            while let Some(is_kept) = queue.requests.front().map(|it| it.traits.is_deregistration) {
+                deregistrations.extend(queue.take(0, &mut self.totals).filter(|_| is_kept));
+            }
+        }
+        deregistrations
+    }
+}
+
+impl<T> SourceQueue<T> {
+    fn serve(
+        &mut self,
+        room: u64,
+        cutoff: Instant,
+        totals: &mut WaitingTotals,
+        out: &mut Vec<AdmissionDecision<T>>,
+    ) -> SourceVisit {
+        let mut visit = SourceVisit::default();
+        while visit.started < room
+            && let Some(oldest) = self.requests.front()
+        {
+            let RequestTraits {
+                source,
+                class,
+                is_refusable,
+                is_deregistration,
+                ..
+            } = oldest.traits;
+            let is_stale = oldest.arrived_at < cutoff && is_refusable && !is_deregistration;
+            let is_unordered = matches!(
+                (source, class),
+                (
+                    RequestSource::Address(_),
+                    WorkClass::Read | WorkClass::Handshake
+                )
+            );
+            if is_stale && !is_unordered {
+                visit.refused += 1;
+                out.extend(self.take(0, totals).map(AdmissionDecision::Refuse));
+                continue;
+            }
+            // Stale requests that are skipped wait for their deadline, which delays their retries.
+            let index = if is_stale { self.requests.len() - 1 } else { 0 };
+            visit.started += 1;
+            out.extend(self.take(index, totals).map(AdmissionDecision::Start));
+        }
+        visit
+    }
+
+    fn take(&mut self, index: usize, totals: &mut WaitingTotals) -> Option<T> {
+        let WaitingRequest {
+            request, traits, ..
+        } = self.requests.remove(index)?;
+        self.deregistrations -= usize::from(traits.is_deregistration);
+        totals.requests -= 1;
+        totals.bytes -= traits.bytes + limits::ADMISSION_REQUEST_OVERHEAD_BYTES;
+        Some(request)
+    }
+}
+
+impl Lines {
+    fn join<T>(&mut self, line: Line, source: RequestSource, queue: &mut SourceQueue<T>) {
+        self.last_ticket += 1;
+        queue.line = line;
+        queue.ticket = self.last_ticket;
+        // Bounded by the requests of one check interval: each check drops the outdated entries.
+        self.entries[line as usize].push_back((source, self.last_ticket));
+    }
+
+    fn pop(&mut self) -> Option<(RequestSource, u64)> {
+        (0..SCHEDULE.len()).find_map(|_| {
+            let line = SCHEDULE[self.cursor];
+            self.cursor = (self.cursor + 1) % SCHEDULE.len();
+            self.entries[line as usize].pop_front()
+        })
+    }
+
+    /// Gives the line of the last entry another turn, because that entry was not served.
+    fn repeat(&mut self) {
+        self.cursor = (self.cursor + SCHEDULE.len() - 1) % SCHEDULE.len();
+    }
+}

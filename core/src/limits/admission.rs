@@ -1,0 +1,41 @@
+//! Limits for admitting requests. They follow from the 3 s after which SDKs give up, not from a node's speed.
+
+use std::time::Duration;
+
+/// A request that has not started after this long is refused, so that its client still gets the response.
+pub const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(2);
+/// While a core refuses requests, it starts none that has waited longer than this. A newer one has the
+/// better chance to be answered in time.
+pub const ADMISSION_WAIT_MAX_WHEN_SHEDDING: Duration = Duration::from_millis(750);
+/// That shorter wait applies for this long after a refusal.
+pub const ADMISSION_SHEDDING_PERIOD: Duration = Duration::from_secs(1);
+/// Interval at which waiting requests are checked for their deadline.
+pub const ADMISSION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The length of a turn that a saturated core aims for. Links and health checks wait this long.
+pub const ADMISSION_TURN: Duration = Duration::from_millis(100);
+/// The same while it refuses requests. In longer turns, more requests share each receive and send.
+pub const ADMISSION_TURN_WHEN_SHEDDING: Duration = Duration::from_millis(250);
+/// A core whose sockets have had unread input, or deferred sends, for this long is behind with them.
+pub const ADMISSION_SOCKET_LAG_MAX: Duration = Duration::from_millis(500);
+/// Number of requests that may start in a turn, however long turns are.
+pub const ADMISSION_STARTS_MIN: u64 = 16;
+/// Number of requests that may start in the first turn after a sleep.
+pub const ADMISSION_STARTS_AFTER_SLEEP: u64 = 256;
+/// Number of one client's waiting requests that start before the next client's.
+pub const ADMISSION_STARTS_PER_CLIENT: usize = 8;
+/// A core has as many registrations in progress as their owners confirm in this time.
+pub const ADMISSION_REGISTRATION_TIME: Duration = Duration::from_millis(500);
+/// It may have this many more, so that a burst on an idle core can begin.
+pub const ADMISSION_REGISTRATIONS_MIN: u64 = 128;
+/// The same time for writes through Raft, which wait for the previous batch and for disks.
+pub const ADMISSION_STORED_WRITE_TIME: Duration = Duration::from_secs(1);
+/// The same number for those writes.
+pub const ADMISSION_STORED_WRITES_MIN: u64 = 16;
+/// Work that is unfinished after this long waits for something other than its turn, and holds up no other work.
+pub const ADMISSION_STUCK_AFTER: Duration = Duration::from_secs(2);
+/// A peer that has been silent for this long has missed a heartbeat, and is not just busy.
+pub const ADMISSION_PEER_SILENCE: Duration = Duration::from_millis(1_300);
+/// A Bolt connection with this many waiting requests is not read, as a gRPC client cannot open more calls.
+pub const ADMISSION_WAITING_PER_CONNECTION_MAX: usize = 128;
+/// The memory of a waiting request, apart from its content.
+pub const ADMISSION_REQUEST_OVERHEAD_BYTES: usize = 256;

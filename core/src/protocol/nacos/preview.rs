@@ -1,0 +1,46 @@
+//! What can be told about a gRPC call without decoding it, so that holding or refusing it is cheap.
+
+use memchr::memmem;
+
+use super::failure::CallType;
+use super::payload::peek_type;
+use super::request::NacosCall;
+
+const PERSISTENT: &[u8] = b"PersistentInstanceRequest";
+
+/// An undecoded call.
+#[derive(Clone, Copy, Debug)]
+pub struct CallPreview<'a> {
+    message: &'a [u8],
+    /// Its type.
+    pub call_type: CallType,
+    /// Whether it changes a persistent instance.
+    pub is_persistent: bool,
+}
+
+impl<'a> CallPreview<'a> {
+    /// Reads the type of a call.
+    #[inline]
+    pub fn of(message: &'a [u8]) -> Self {
+        let name = peek_type(message);
+        Self {
+            message,
+            call_type: CallType::named(name),
+            is_persistent: name == PERSISTENT,
+        }
+    }
+
+    /// Whether it looks like a deregistration. Metadata can imitate that, which only changes its place in a queue.
+    pub fn is_deregistration(self) -> bool {
+        self.call_type == CallType::Instance
+            && memmem::find(self.message, br#""deregisterInstance""#).is_some()
+    }
+
+    /// The id to echo in the response. Most SDKs send none.
+    pub fn request_id(self) -> String {
+        match memmem::find(self.message, br#""requestId""#) {
+            Some(_) => NacosCall::identify(self.message).1,
+            None => String::new(),
+        }
+    }
+}
