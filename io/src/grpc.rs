@@ -33,7 +33,7 @@ use crate::executor::WakeHandle;
 use crate::http::Http2Connection;
 use crate::net::{
     self, Admission, CloseReason, Flow, FrameLen, Framing, Net, NetOptions, Outgoing,
-    SocketEndedBy, TransportKind,
+    SocketBacklog, SocketEndedBy, TransportKind,
 };
 use crate::tls::PeerCertificate;
 
@@ -75,7 +75,7 @@ pub trait GrpcService: 'static {
     /// A send queue that was full has room again.
     fn on_writable(&self, connection: &Self::Connection);
     /// A connection ended.
-    fn closed(&self, connection: &Self::Connection, ended_by: SocketEndedBy);
+    fn closed(self: &Rc<Self>, connection: &Self::Connection, ended_by: SocketEndedBy);
 }
 
 /// HTTP/2 framing.
@@ -239,6 +239,11 @@ impl<S: GrpcService> GrpcServer<S> {
             let ended_by = client.go_away(closing, &mut notice);
             self.net.close_with_notice(id, ended_by, &notice);
         }
+    }
+
+    /// See [`Net::backlog`].
+    pub fn backlog(&self) -> SocketBacklog {
+        self.net.backlog()
     }
 
     /// Stops accepting. Open connections stay open.

@@ -30,6 +30,7 @@ use std::io;
 use std::marker::PhantomData;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId};
@@ -121,6 +122,15 @@ pub struct Traffic {
     pub frames_in: u64,
     /// Completed sends, including partial ones.
     pub sends: u64,
+}
+
+/// How far a core is behind with its connections.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SocketBacklog {
+    /// How long input that the core has had no time to read has been waiting.
+    pub input_lag: Duration,
+    /// Long sends wait for a later turn.
+    pub has_deferred_sends: bool,
 }
 
 /// A snapshot of one connection's state.
@@ -271,6 +281,14 @@ impl<F: Framing> Net<F> {
             received_bytes: it.bytes_in,
             sent_bytes: it.bytes_out,
         })
+    }
+
+    /// How far the core was behind at its last poll.
+    pub fn backlog(&self) -> SocketBacklog {
+        SocketBacklog {
+            input_lag: Duration::ZERO,
+            has_deferred_sends: !self.long_sends.is_empty(),
+        }
     }
 
     /// The traffic counters.

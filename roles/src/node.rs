@@ -59,6 +59,7 @@ use rollcall_session::bolt::ClientHandler;
 use rollcall_session::bolt::cancel::CancelPolicy;
 use rollcall_session::connections::ConnectionLog;
 use rollcall_session::dns;
+use rollcall_session::gateway::SharedAdmission;
 
 use admin_settings::AdminSettings;
 use control::Control;
@@ -447,13 +448,17 @@ impl CorePlan {
         control::initial_facts(config, self.cores, bolt, nacos, local, history)
     }
 
-    fn recover_core(&self, assignment: &CoreAssignment) -> Result<ClientHandler, RecoveryError> {
+    fn recover_core(
+        &self,
+        assignment: &CoreAssignment,
+        requests: SharedAdmission,
+    ) -> Result<ClientHandler, RecoveryError> {
         let me = NodeCore {
             node: self.node,
             core: assignment.core,
         };
         let identity = SessionIdentity::new(me, self.incarnation, self.cores);
-        self.setup.recover(identity, self.seed)
+        self.setup.recover(identity, self.seed, requests)
     }
 
     fn start_password_thread(&self) -> Result<(), StartError> {

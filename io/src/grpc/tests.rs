@@ -59,7 +59,7 @@ impl GrpcService for ListService {
     fn on_stream_message(&self, _: &Self::Connection, _: &[u8]) {}
     fn sent(&self, _: &Self::Connection, _: u32) {}
     fn on_writable(&self, _: &Self::Connection) {}
-    fn closed(&self, _: &Self::Connection, _: SocketEndedBy) {}
+    fn closed(self: &Rc<Self>, _: &Self::Connection, _: SocketEndedBy) {}
 }
 
 struct Core {

@@ -21,7 +21,7 @@ use rollcall_io::executor::{WakeHandle, rt};
 use rollcall_io::http::HttpServer;
 use rollcall_io::net::{Admission, NetOptions, TransportKind};
 
-use super::gateway::{Gateway, GatewayOptions, StoredInstances, Table};
+use super::gateway::{Gateway, GatewayOptions, SharedAdmission, StoredInstances, Table};
 use super::http::HttpApi;
 use super::http_port::HttpPort;
 use super::nacos::Nacos;
@@ -91,6 +91,7 @@ impl ClientApis {
         seed: Seed,
         options: ApiOptions,
         admission: Arc<Admission>,
+        requests: SharedAdmission,
     ) -> Rc<Self> {
         let gateway_options = GatewayOptions {
             config_feed: Arc::clone(&options.config_feeds[core.index()]),
@@ -99,6 +100,7 @@ impl ClientApis {
             visibility: options.visibility,
             access: options.access,
             admission,
+            requests,
         };
         let gateway = Rc::new(Gateway::new(core, wake_handle, seed, gateway_options));
         Rc::new(Self {

@@ -1,6 +1,7 @@
 //! The Bolt front end: turns frames into session events (`on_frame`), and the session's effects
 //! into bytes (`perform`).
 
+mod admission;
 pub mod cancel;
 mod connection_changes;
 mod trace;
@@ -9,6 +10,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use rollcall_base::runtime::change_trace::ChangeTracer;
+use rollcall_core::admission::WorkClass;
 use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::gateway::{Protocol, RefusalKind};
 use rollcall_core::gateway_table::ConnectionChange;
@@ -31,8 +33,10 @@ use rollcall_io::net::{
 use rollcall_io::tls::PeerCertificate;
 
 use crate::connections::ConnectionListener;
+use crate::gateway::SharedAdmission;
 use crate::permissions::BoltPermissions;
 
+use admission::FrameOrigin;
 use cancel::CancelPolicy;
 use trace::{CallTracer, TracedRequest};
 
@@ -62,6 +66,7 @@ pub struct ClientHandler {
     zone: Name,
     listeners: Vec<Box<dyn ConnectionListener>>,
     cancel_policy: CancelPolicy,
+    requests: SharedAdmission,
     /// The connections whose client a trusted proxy has named.
     forwarded: BTreeSet<ConnectId>,
     /// Checks the access keys of Bolt requests.
@@ -96,7 +101,7 @@ impl FrameService<Bolt> for ClientHandler {
     fn frame(&mut self, connect_id: ConnectId, bytes: &[u8], out: &mut Outgoing) -> Flow {
         self.stats.frames_received += 1;
         match bolt::decode(bytes) {
-            Ok(Decoded::Frame { frame, .. }) => self.on_frame(connect_id, &frame, out),
+            Ok(Decoded::Frame { frame, .. }) => self.on_frame(connect_id, &frame, bytes, out),
             Ok(Decoded::Incomplete { .. }) => Flow::Close(SocketEndedBy::Us(CloseReason::BadFrame)),
             Err(error) => {
                 self.bad_frame(connect_id, &error, out);
@@ -143,6 +148,7 @@ impl FrameService<Bolt> for ClientHandler {
     }
 
     fn closed(&mut self, connect_id: ConnectId, closed_by: SocketEndedBy) {
+        self.end_held(connect_id);
         self.permissions.on_closed(connect_id);
         self.tracer.on_closed(connect_id);
         self.forwarded.remove(&connect_id);
@@ -164,6 +170,7 @@ impl ClientHandler {
         listeners: Vec<Box<dyn ConnectionListener>>,
         zone: Name,
         cancel_policy: CancelPolicy,
+        requests: SharedAdmission,
     ) -> Self {
         Self {
             engine,
@@ -172,6 +179,7 @@ impl ClientHandler {
             zone,
             listeners,
             cancel_policy,
+            requests,
             forwarded: BTreeSet::new(),
             permissions: BoltPermissions::default(),
             tracer: CallTracer::default(),
@@ -180,7 +188,13 @@ impl ClientHandler {
     }
 
     /// Dispatches a frame: a push acknowledgement, a heartbeat, or a request.
-    fn on_frame(&mut self, connect_id: ConnectId, frame: &Frame<'_>, out: &mut Outgoing) -> Flow {
+    fn on_frame(
+        &mut self,
+        connect_id: ConnectId,
+        frame: &Frame<'_>,
+        bytes: &[u8],
+        out: &mut Outgoing,
+    ) -> Flow {
         match frame.kind {
             Kind::Response { .. } => {
                 let is_delivered = sofa::acknowledgement(frame) == Acknowledgement::Delivered;
@@ -197,13 +211,29 @@ impl ClientHandler {
             }
             Kind::HeartbeatAck { .. } => {}
             Kind::Request { .. } | Kind::OneWay { .. } => {
-                if CallTracer::is_on() {
-                    return self.on_traced_request(connect_id, frame, out);
+                if let Some(class) = WorkClass::of_frame(frame)
+                    && !self.requests.borrow_mut().try_start(class)
+                {
+                    return self.hold(connect_id, class, (frame, bytes), out.bytes());
                 }
-                return self.on_request(connect_id, frame, out);
+                return self.start_request(connect_id, frame, FrameOrigin::Socket, out.bytes());
             }
         }
         Flow::Continue
+    }
+
+    #[inline(always)]
+    fn start_request(
+        &mut self,
+        connect_id: ConnectId,
+        frame: &Frame<'_>,
+        origin: FrameOrigin,
+        out: &mut Vec<u8>,
+    ) -> Flow {
+        if CallTracer::is_on() {
+            return self.on_traced_request(connect_id, frame, origin, out);
+        }
+        self.on_request(connect_id, frame, origin, out)
     }
 
     #[cold]
@@ -212,23 +242,29 @@ impl ClientHandler {
         &mut self,
         connect_id: ConnectId,
         frame: &Frame<'_>,
-        out: &mut Outgoing,
+        origin: FrameOrigin,
+        out: &mut Vec<u8>,
     ) -> Flow {
         let peer = self.engine.session().peer(connect_id);
         let request = peer.map(|peer| TracedRequest::new(frame, peer));
-        let written = out.bytes().len();
-        let flow = self.on_request(connect_id, frame, out);
+        let written = out.len();
+        let flow = self.on_request(connect_id, frame, origin, out);
         // A paused request is offered again.
         if let (Some(request), Flow::Continue) = (request, &flow) {
-            self.tracer
-                .on_request(connect_id, request, &out.bytes()[written..]);
+            self.tracer.on_request(connect_id, request, &out[written..]);
         }
         flow
     }
 
     // Inlined, so that its second caller adds no call to the path of an untraced request.
     #[inline(always)]
-    fn on_request(&mut self, connect_id: ConnectId, frame: &Frame<'_>, out: &mut Outgoing) -> Flow {
+    fn on_request(
+        &mut self,
+        connect_id: ConnectId,
+        frame: &Frame<'_>,
+        origin: FrameOrigin,
+        out: &mut Vec<u8>,
+    ) -> Flow {
         let mut request = match ClientRequest::decode(frame, &mut self.names, &self.zone) {
             Ok(request) => request,
             Err(error) => {
@@ -258,11 +294,12 @@ impl ClientHandler {
                 let why = "this address is not allowed to send CancelAddressRequest; add it to [admin] cancel_address_from";
                 self.stats.responses_refused += 1;
                 self.count_refusal(RefusalKind::Denied);
-                sofa::result::write_refusal(out.bytes(), frame, why);
+                sofa::result::write_refusal(out, frame, why);
                 return Flow::Continue;
             }
         }
         if let Some(data_info_id) = request.data_info_id()
+            && origin == FrameOrigin::Socket
             && !self.engine.admit(connect_id, data_info_id)
         {
             return Flow::Pause;
@@ -319,7 +356,7 @@ impl ClientHandler {
         connect_id: ConnectId,
         frame: &Frame<'_>,
         error: &MessageError,
-        out: &mut Outgoing,
+        out: &mut Vec<u8>,
     ) {
         if let Some(peer) = self.peer_ip(connect_id)
             && let Glance { data_id, app } = Glance::at(frame)
@@ -343,13 +380,13 @@ impl ClientHandler {
         let status = match error.consequence() {
             Consequence::Refuse => {
                 self.stats.responses_refused += 1;
-                return register_response::write_refusal(out.bytes(), frame, error);
+                return register_response::write_refusal(out, frame, error);
             }
             Consequence::Answer(status) => status,
             Consequence::Close => Status::ServerException,
         };
         self.stats.responses_error += 1;
-        server_exception::write_response(out.bytes(), frame, status, error);
+        server_exception::write_response(out, frame, status, error);
     }
 
     /// Logs a refused registration, with a rate limit. Other front ends count their own refusals.
@@ -472,6 +509,7 @@ mod tests {
     use std::cell::RefCell;
     use std::rc::Rc;
 
+    use rollcall_core::admission::AdmissionControl;
     use rollcall_core::data::Data;
     use rollcall_core::data::journal::Journal;
     use rollcall_core::engine::EngineOptions;
@@ -520,6 +558,7 @@ mod tests {
             Vec::new(),
             Name::from(DEFAULT_ZONE),
             CancelPolicy::default(),
+            Rc::new(RefCell::new(AdmissionControl::new(seed, 1 << 20))),
         )
     }
 

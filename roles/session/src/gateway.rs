@@ -5,6 +5,7 @@
 //! executor, and the configuration entries.
 
 pub(crate) mod access;
+mod admission;
 mod calls;
 mod config;
 mod control;
@@ -57,6 +58,7 @@ use control::ControlClient;
 use outlets::Outlets;
 use service_lists::ServiceScans;
 
+pub use admission::{HeldRequest, SharedAdmission};
 pub(crate) use calls::Call;
 pub(crate) use config::{ImportFailure, ImportOutcome, ImportUpload};
 pub(crate) use grpc_client::{GrpcCall, GrpcClient, GrpcStream, ResponseKind};
@@ -82,6 +84,7 @@ pub(crate) struct GatewayOptions {
     pub(crate) access: AccessPolicy,
     /// The connection limits, shared with the Bolt listeners.
     pub(crate) admission: Arc<Admission>,
+    pub(crate) requests: SharedAdmission,
 }
 
 /// The gateway of one core.
@@ -91,6 +94,8 @@ pub struct Gateway {
     pub(crate) wake_handle: WakeHandle,
     pub(crate) admission: Arc<Admission>,
     pub(crate) transfer_memory: Arc<TransferMemory>,
+    /// Decides when the requests of all protocols start.
+    pub requests: SharedAdmission,
     pub(crate) names: RefCell<Interner>,
     pub(crate) datagrams: RefCell<DatagramEncoder>,
     /// Sends requests to the control executor.
@@ -132,6 +137,7 @@ impl Gateway {
             visibility,
             access,
             admission,
+            requests,
         } = options;
         let (guard, outlets) = (
             Guard::new(access.empty_keys()),
@@ -149,6 +155,7 @@ impl Gateway {
             control: ControlClient::new(core, wake_handle.clone()),
             wake_handle,
             admission,
+            requests,
             transfer_memory,
             names: RefCell::new(Interner::new(seed)),
             visibility,

@@ -3,6 +3,7 @@
 //! This crate is internal to the `rollcall` binary and may change in any release.
 #![forbid(unsafe_code)]
 
+pub mod admission;
 pub mod apis;
 pub mod bolt;
 pub mod connections;

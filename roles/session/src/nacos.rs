@@ -8,6 +8,7 @@
 //! Clients that use HTTP hold no connection, and any core may get any of their requests. Their
 //! instances are leases or stored instances of the gateway.
 
+mod admission;
 mod config;
 mod grpc_calls;
 mod home;
@@ -48,7 +49,7 @@ use rollcall_core::query::ClientInfo;
 use rollcall_core::stats::Stats;
 use rollcall_io::grpc::{self, GrpcSendQueue, GrpcServer};
 use rollcall_io::http::Http2Connection;
-use rollcall_io::net::{NetOptions, SocketEndedBy, TransportKind};
+use rollcall_io::net::{NetOptions, SocketBacklog, SocketEndedBy, TransportKind};
 use rollcall_io::tls::PeerCertificate;
 
 use crate::gateway::{Gateway, GrpcClient};
@@ -145,6 +146,12 @@ impl Nacos {
     pub fn poll_grpc(&self, now: Now) -> bool {
         let mut server = self.server.borrow_mut();
         server.as_mut().is_some_and(|server| server.poll(now))
+    }
+
+    /// How far this core is behind with the gRPC connections.
+    pub(crate) fn backlog(&self) -> SocketBacklog {
+        let server = self.server.borrow();
+        server.as_ref().map(GrpcServer::backlog).unwrap_or_default()
     }
 
     /// Writes the pending output of the gRPC connections.
@@ -284,9 +291,7 @@ impl grpc::GrpcService for Nacos {
     }
 
     fn on_request(self: &Rc<Self>, connection: &Rc<GrpcClient>, call: u32, message: Bytes) {
-        self.gateway
-            .update(|table| table.mark_active(connection.id()));
-        self.on_call(connection, call, &message);
+        self.admit_call(connection, call, message);
     }
 
     fn on_stream_message(&self, connection: &GrpcClient, message: &[u8]) {
@@ -362,7 +367,8 @@ impl grpc::GrpcService for Nacos {
             .update_untimed(|table| table.on_writable(connection.id()));
     }
 
-    fn closed(&self, connection: &GrpcClient, ended_by: SocketEndedBy) {
+    fn closed(self: &Rc<Self>, connection: &GrpcClient, ended_by: SocketEndedBy) {
+        self.end_held_calls(connection);
         self.gateway.close_config_listener(connection.id());
         self.gateway
             .update(|table| table.on_closed(connection.id(), ended_by));

@@ -1,5 +1,6 @@
 //! Starts the data cores. Each recovers its journal and opens its listeners, then waits until the whole node is ready.
 
+use std::cell::RefCell;
 use std::net::TcpListener;
 use std::rc::Rc;
 use std::sync::{Arc, mpsc};
@@ -7,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use rollcall_base::runtime::messages::MeshMessage;
 use rollcall_base::runtime::systemd;
+use rollcall_core::admission::AdmissionControl;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
 use rollcall_io::executor::{self, CoreAssignment, RunningCore, Wakeup};
@@ -193,12 +195,15 @@ async fn open_core(
 ) -> Result<Worker, StartError> {
     let event_loop = assignment.wake_handle.clone();
     plan.memory.buffers.install(Some(event_loop));
+    // The other half of this budget is left to the requests that are still arriving.
+    let requests = AdmissionControl::new(plan.seed, plan.memory.buffers.partial.share_bytes / 2);
     let apis = ClientApis::new(
         assignment.core,
         assignment.wake_handle.clone(),
         plan.seed,
         plan.nacos.clone(),
         Arc::clone(&plan.admission),
+        Rc::new(RefCell::new(requests)),
     );
     let worker = prepare_core(&plan, assignment, listeners.bolt, &apis, mesh, wakeup).await?;
     let settings = NetOptions {
@@ -238,7 +243,7 @@ async fn prepare_core(
 ) -> Result<Worker, StartError> {
     let journals = &plan.setup.journals;
     let mut handler = plan
-        .recover_core(assignment)
+        .recover_core(assignment, Rc::clone(&apis.gateway.requests))
         .map_err(StartError::unavailable)?;
     handler.permissions = BoltPermissions::new(
         Rc::clone(apis.gateway.guard()),

@@ -33,6 +33,7 @@ use rollcall_io::executor::Wakeup;
 use rollcall_io::file::{AsyncDirectory, DiskErrorKind};
 use rollcall_io::mesh::{Mesh, MeshAddress};
 use rollcall_io::net::Net;
+use rollcall_session::admission::AdmissionDriver;
 use rollcall_session::apis::ClientApis;
 use rollcall_session::bolt::cancel::CancelPolicy;
 use rollcall_session::bolt::{Bolt, ClientHandler};
@@ -53,6 +54,7 @@ pub(crate) struct Worker {
     /// Owns the engine and translates the events of client connections for it.
     handler: ClientHandler,
     frontends: Frontends,
+    admission: AdmissionDriver,
     transport: CoreTransport,
     /// The journal's directory, unless the journal is off.
     journal_files: Option<AsyncDirectory>,
@@ -120,6 +122,7 @@ impl Worker {
             clock: CoreClock::default(),
             handler,
             frontends,
+            admission: AdmissionDriver::default(),
             transport,
             journal_files,
             history: None,
@@ -180,6 +183,7 @@ impl Worker {
             if now.0.saturating_sub(due_at.0) > LATE_TURN_NANOS {
                 self.handler.stats.turns_late += 1;
             }
+            self.admission.has_slept = !has_worked;
             if has_worked {
                 due_at = now;
                 wakeup.yield_turn(now).await;
@@ -208,6 +212,8 @@ impl Worker {
     /// Step 1: reads the clock, then the input whose memory is still in the cache.
     fn begin_turn(&mut self, shares_cpu: bool) -> bool {
         self.tick();
+        self.admission
+            .begin_turn(&self.handler, &self.frontends.bolt, &self.frontends.apis);
         // The previous turn's write has completed, and its buffer takes this turn's records.
         let mut worked = self.poll_disk() || self.is_deferring_flush;
         if shares_cpu {
@@ -225,6 +231,11 @@ impl Worker {
         if self.transport.mesh.has_room() && !self.is_deferring_flush {
             worked |= self.handler.poll(self.now(), &mut self.frontends.bolt);
             worked |= self.frontends.apis.nacos.poll_grpc(self.now());
+            worked |= self.admission.release(
+                &mut self.handler,
+                &mut self.frontends.bolt,
+                &self.frontends.apis,
+            );
         }
         worked |= self.poll_dns();
         worked |= self.poll_stored();
@@ -482,7 +493,9 @@ impl Worker {
             .and_then(|dns| dns.next_timeout());
         let engine = self.handler.engine.next_timeout();
         let history = self.history_due_at();
+        let admission = self.frontends.apis.gateway.requests.borrow().next_timeout();
         [
+            admission,
             engine,
             handover,
             gateway,

@@ -98,6 +98,12 @@ impl Gateway {
         self.node_guard().refuse(protocol, peer, refusal);
     }
 
+    /// Counts a refusal in overload. The node logs when that begins and ends, and not each request.
+    pub(crate) fn count_shed(&self, protocol: Protocol) {
+        self.refused_count.update(|count| count + 1);
+        self.node_guard().count(protocol, RefusalKind::Busy);
+    }
+
     /// Like [`Self::refuse`], for an HTTP error.
     pub(crate) fn refuse_http(&self, protocol: Protocol, peer: SocketAddr, error: &HttpError) {
         let kind = RefusalKind::from_http_status(error.0.as_u16());

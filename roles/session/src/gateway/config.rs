@@ -231,14 +231,13 @@ impl Gateway {
         kept: KeptAttributes,
         memory: TransferReservation,
     ) -> Result<ConfigOutcome, Refusal> {
-        let permit = self.control.config_permit(caller.peer.ip()).await?;
         let request = ControlRequest::Config(Box::new(ClientConfigWrite {
             caller: caller.clone(),
             command,
             kept,
             memory,
         }));
-        match self.control.exchange(permit, request).await? {
+        match self.control.write_config(request).await? {
             ControlResponse::Config(outcome) => outcome,
             _ => Err(no_response()),
         }

@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use futures_channel::oneshot;
 use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, ToControl};
+use rollcall_core::admission::WorkProgress;
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -31,8 +32,8 @@ pub struct ControlClient {
     writes: Rc<RequestQueue>,
     reads: Rc<RequestQueue>,
     others: Rc<RequestQueue>,
-    config_writes: Rc<RequestQueue>,
     barriers: Rc<RequestQueue>,
+    write_progress: Cell<WorkProgress>,
     /// When the last barrier began that this core has passed.
     caught_up_at: Cell<Instant>,
 }
@@ -41,6 +42,30 @@ struct PendingRequest {
     response: oneshot::Sender<Option<ControlResponse>>,
     /// Held until the response, because the work goes on if the client disconnects.
     _permit: RequestPermit,
+}
+
+/// Counts a write as unfinished until it is dropped.
+struct WriteInProgress<'a>(&'a ControlClient);
+
+impl<'a> WriteInProgress<'a> {
+    fn begin(client: &'a ControlClient) -> Self {
+        client.write_progress.update(|it| WorkProgress {
+            started: it.started + 1,
+            ..it
+        });
+        Self(client)
+    }
+}
+
+impl Drop for WriteInProgress<'_> {
+    fn drop(&mut self) {
+        self.0.write_progress.update(|it| WorkProgress {
+            finished: it.finished + 1,
+            ..it
+        });
+        // A waiting write may start.
+        self.0.wake_handle.wake_if_asleep();
+    }
 }
 
 impl ControlClient {
@@ -55,7 +80,7 @@ impl ControlClient {
             others: RequestQueue::new("requests", limits::NACOS_CONTROL_REQUESTS_MAX),
             barriers: RequestQueue::new("listeners", 1),
             caught_up_at: Cell::default(),
-            config_writes: RequestQueue::new("writes", limits::CONFIG_WRITES_PER_CORE_MAX),
+            write_progress: Cell::default(),
         }
     }
 
@@ -83,6 +108,7 @@ impl ControlClient {
         client: IpAddr,
         request: ControlRequest,
     ) -> Result<ControlResponse, Refusal> {
+        let _counted = WriteInProgress::begin(self);
         let permit = self.writes.acquire(client).await?;
         self.exchange(permit, request).await
     }
@@ -128,9 +154,18 @@ impl ControlClient {
         self.reads.acquire(client).await
     }
 
-    /// Waits for a client's turn among the writes of configuration entries.
-    pub(super) async fn config_permit(&self, client: IpAddr) -> Result<RequestPermit, Refusal> {
-        self.config_writes.acquire(client).await
+    /// Sends a client's change of configuration entries. Admission control limits those.
+    pub(super) async fn write_config(
+        &self,
+        request: ControlRequest,
+    ) -> Result<ControlResponse, Refusal> {
+        let _counted = WriteInProgress::begin(self);
+        self.exchange(RequestPermit::UNLIMITED, request).await
+    }
+
+    /// How many writes of clients have begun and ended.
+    pub(crate) fn write_progress(&self) -> WorkProgress {
+        self.write_progress.get()
     }
 
     /// Sends a request and awaits the response.

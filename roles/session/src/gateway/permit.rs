@@ -62,6 +62,11 @@ impl RequestQueue {
     }
 }
 
+impl RequestPermit {
+    /// For a request that has its limit elsewhere.
+    pub(super) const UNLIMITED: Self = Self(None);
+}
+
 impl Drop for RequestPermit {
     fn drop(&mut self) {
         if let Some(queue) = self.0.take() {

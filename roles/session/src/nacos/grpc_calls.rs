@@ -18,7 +18,7 @@ use rollcall_io::executor::rt;
 use crate::gateway::{self, GrpcCall, GrpcClient, GrpcStream, ResponseKind, Table};
 
 use super::Nacos;
-use super::setup::{await_admission, is_admitted};
+use super::setup::await_admission;
 
 /// The most characters of a request that are logged for a traced client.
 const TRACED_CHARS: usize = 1_000;
@@ -49,7 +49,9 @@ impl Nacos {
         let preparation = self
             .gateway
             .prepare_call(client, &credentials, message.len());
-        if is_admitted(client) && preparation.is_none() || request == Call::ServerCheck {
+        // A deregistration that has waited still counts if its client has disconnected since.
+        let is_set_up = client.app_permit.borrow().is_some();
+        if is_set_up && preparation.is_none() || request == Call::ServerCheck {
             return self.dispatch_call(stream, &credentials, request);
         }
         let (nacos, bytes) = (Rc::clone(self), message.len());

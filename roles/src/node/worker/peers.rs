@@ -9,6 +9,7 @@ use rollcall_base::runtime::messages::{ClusterTopology, MeshMessage, ToControl};
 use rollcall_core::cluster::slots::Slot;
 use rollcall_core::gateway::homes::HomeCandidate;
 use rollcall_core::gateway::leases::LeaseEvent;
+use rollcall_core::limits;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
 use rollcall_core::support::budget::MemoryCharge;
 use rollcall_io::executor::WakeHandle;
@@ -100,6 +101,9 @@ impl Worker {
             silences = channels.silences();
             links.charge.set(channels.memory_bytes());
         }
+        self.admission.has_silent_peer = silences
+            .iter()
+            .any(|it| it.silent_for > limits::ADMISSION_PEER_SILENCE);
         let stored = self.handler.engine.data().stored_amount();
         self.send_to_control(ToControl::Probed(self.core, silences, stored));
     }

@@ -20,6 +20,7 @@ use rollcall_io::clock::Clock;
 use rollcall_session::bolt::ClientHandler;
 use rollcall_session::bolt::cancel::CancelPolicy;
 use rollcall_session::connections::MakeListeners;
+use rollcall_session::gateway::SharedAdmission;
 
 /// The configuration of the engines of all cores.
 #[derive(Clone)]
@@ -52,6 +53,7 @@ impl EngineSetup {
         &self,
         placement: SessionIdentity,
         seed: Seed,
+        requests: SharedAdmission,
     ) -> Result<ClientHandler, RecoveryError> {
         let me = placement.me;
         let mut names = Interner::new(seed);
@@ -80,6 +82,7 @@ impl EngineSetup {
             listeners,
             zone,
             cancel_policy,
+            requests,
         ))
     }
 

@@ -1,0 +1,79 @@
+//! Runs a core's admission control in each turn, and hands the requests that have waited back to their
+//! front ends.
+
+use rollcall_core::admission::{AdmissionDecision, TurnConditions};
+use rollcall_core::limits;
+use rollcall_io::net::Net;
+
+use crate::apis::ClientApis;
+use crate::bolt::{Bolt, ClientHandler};
+use crate::gateway::HeldRequest;
+
+/// The event loop's side of admission control.
+#[derive(Default)]
+pub struct AdmissionDriver {
+    /// The core ran out of work after its previous turn.
+    pub has_slept: bool,
+    /// A peer had missed a heartbeat at the last probe.
+    pub has_silent_peer: bool,
+    decisions: Vec<AdmissionDecision<HeldRequest>>,
+}
+
+impl AdmissionDriver {
+    /// Sets how many requests may start in this turn.
+    pub fn begin_turn(&self, handler: &ClientHandler, net: &Net<Bolt>, apis: &ClientApis) {
+        let (bolt, grpc) = (net.backlog(), apis.nacos.backlog());
+        let input_lag = bolt.input_lag.max(grpc.input_lag);
+        let conditions = TurnConditions {
+            has_slept: self.has_slept && input_lag <= limits::ADMISSION_SOCKET_LAG_MAX,
+            input_lag,
+            has_deferred_sends: bolt.has_deferred_sends || grpc.has_deferred_sends,
+            has_silent_peer: self.has_silent_peer,
+            registrations: handler.engine.peek_session().registration_progress(),
+            stored_writes: apis.gateway.control.write_progress(),
+        };
+        apis.gateway
+            .requests
+            .borrow_mut()
+            .begin_turn(handler.engine.now().monotonic, &conditions);
+    }
+
+    /// Starts or refuses the waiting requests whose turn it is. Returns false if there were none.
+    pub fn release(
+        &mut self,
+        handler: &mut ClientHandler,
+        net: &mut Net<Bolt>,
+        apis: &ClientApis,
+    ) -> bool {
+        if !apis.gateway.requests.borrow().has_waiting() {
+            return false;
+        }
+        apis.gateway
+            .requests
+            .borrow_mut()
+            .release(&mut self.decisions);
+        let has_decided = !self.decisions.is_empty();
+        for decision in self.decisions.drain(..) {
+            match decision {
+                AdmissionDecision::Start(HeldRequest::Bolt(id, frame)) => {
+                    handler.start_held(id, &frame, net)
+                }
+                AdmissionDecision::Refuse(HeldRequest::Bolt(id, frame)) => {
+                    handler.refuse_held(id, &frame, net)
+                }
+                AdmissionDecision::Start(HeldRequest::Grpc(client, call, message)) => {
+                    apis.nacos.start_call(&client, call, &message)
+                }
+                AdmissionDecision::Refuse(HeldRequest::Grpc(client, call, message)) => {
+                    apis.nacos.shed_call(&client, call, &message)
+                }
+                AdmissionDecision::Start(HeldRequest::Task(task)) => {
+                    // Its client may have disconnected.
+                    let _ = task.send(());
+                }
+                AdmissionDecision::Refuse(HeldRequest::Task(task)) => drop(task),
+            }
+        }
+        has_decided
+    }
+}
