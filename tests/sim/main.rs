@@ -13,6 +13,7 @@ mod invariants;
 mod model_log;
 mod network;
 mod observer;
+mod overload;
 mod owners;
 mod planted;
 mod random;

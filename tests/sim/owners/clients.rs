@@ -315,7 +315,12 @@ pub(super) fn parse_entry(text: &str) -> (PublisherId, ListedEntry) {
     (id, (version, number))
 }
 
-fn declared(id: &DataInfoId, register_id: &str, version: i64, timestamp: u64) -> RegistrationInfo {
+pub(super) fn declared(
+    id: &DataInfoId,
+    register_id: &str,
+    version: i64,
+    timestamp: u64,
+) -> RegistrationInfo {
     RegistrationInfo {
         data_info_id: id.clone(),
         register_id: RegisterId::new(register_id),

@@ -1,6 +1,7 @@
 //! The applications of a cluster world that do not speak Bolt. Each provides one instance and consumes
 //! lists through a model of its SDK, against the production gateway table.
 
+mod admission;
 mod checks;
 mod drills;
 mod gateway;
@@ -287,6 +288,7 @@ impl ClusterWorld {
                 if let Some(list) = &list {
                     self.check_response(call, list);
                 }
+                self.check_lease_is_known(call, &result);
                 if result.is_ok() {
                     self.note_success(call);
                 }

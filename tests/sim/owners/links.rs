@@ -411,6 +411,7 @@ impl ClusterWorld {
             let inbound = inbound.map(|it| (false, it, &self.links.all[peer][it.index()][node]));
             for (is_outbound, peer_core, link) in inbound.chain([(true, core, outbound)]) {
                 let silent_since = self.silent_since(peer, node, (peer, peer_core));
+                let silent_since = silent_since.or_else(|| self.busy_since(peer, peer_core));
                 let heard_at = last_heartbeat(link.changed_at, silent_since.unwrap_or(now));
                 if is_blind || link.is_up() && id == self.node_ids[peer] {
                     silences.push(PeerSilence {

@@ -16,6 +16,7 @@ use super::clients::{ClusterClient, ClusterConnection, ClusterPublisher, Cluster
 use super::fleet::Fleet;
 use super::invariants::{ListsByVersion, PublisherId, PushedList, VersionedList};
 use super::links::ClusterLinks;
+use super::load::ClientLoad;
 use super::meta::SimMeta;
 use super::network::ClusterNetwork;
 use super::omissions::OmittedRule;
@@ -78,6 +79,7 @@ pub(super) struct ClusterWorld {
     pub(super) clients: Vec<ClusterClient>,
     pub(super) subscribers: Vec<ClusterSubscriber>,
     pub(super) fleet: Fleet,
+    pub(super) load: ClientLoad,
     /// The second data center, in some worlds.
     pub(super) remote_center: Option<SimRemoteCenter>,
     /// Closed connections, and when their servers notice.
@@ -162,6 +164,7 @@ impl ClusterWorld {
             clients: Vec::new(),
             subscribers: Vec::new(),
             fleet: Fleet::new(seed, scenario.has_fleet, now.monotonic),
+            load: ClientLoad::new(seed),
             remote_center: None,
             closing: Vec::new(),
             moving: Vec::new(),

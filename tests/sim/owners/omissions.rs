@@ -118,6 +118,8 @@ pub(crate) enum OmittedRule {
     HeartbeatsSentOn,
     /// A node that may be behind reports changes to config listeners.
     ListenersSpared,
+    /// A slow core starts every request at once.
+    AdmissionControlled,
 }
 
 /// Omits the rules that hold inside an engine, and prints the engine's events if the run is traced.

@@ -95,8 +95,9 @@ impl ClusterWorld {
         let Some(request) = SentRequest::of(&message.content) else {
             return;
         };
-        // A stalled core handles its reasons late, and the end of degraded mode is one too.
+        // A stalled or slow core handles its reasons late, and the end of degraded mode is one too.
         let is_exempt = self.scenario.outage == Some(OutageKind::StalledCore)
+            || self.load.has_clients() && self.crashes > 0
             || self.process(from).degraded.is_some()
             || self.omitted.is_some();
         let cause_at = self.links.causes[from].latest_for(&request);

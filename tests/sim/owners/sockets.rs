@@ -252,6 +252,9 @@ impl ClusterWorld {
         reply_to: ReplyTo,
         answer: &ClientResponse,
     ) {
+        let is_success = matches!(answer, ClientResponse::Registered { .. });
+        self.load
+            .on_response(self.now.monotonic, (node, connect_id), reply_to, is_success);
         // Some responses are lost; the client resends, as it does after a rejection.
         let is_late = !self.calm && self.random.chance(50);
         let is_here = |wire: ClusterConnection| (wire.node, wire.connect_id) == (node, connect_id);

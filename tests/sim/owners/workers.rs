@@ -17,6 +17,7 @@ use super::fleet::{GatewayInput, SimGateway};
 use super::journals::JournalDisk;
 use super::nodes::ClusterWorld;
 use super::omissions::{OmittedRule, OmittingObserver};
+use super::slow_cores::SlowCore;
 use super::{NEVER, TICK};
 
 /// How long the acknowledgement of a push may take. A core that has other work gets it sooner.
@@ -47,6 +48,8 @@ pub(super) struct SimWorker {
     pub(super) engine: Engine<OmittingObserver>,
     pub(super) disk: JournalDisk,
     pub(super) gateway: Option<Box<SimGateway>>,
+    /// `None` if its turns take no time.
+    pub(super) slow: Option<Box<SlowCore>>,
     inbox: Vec<CoreInput>,
     /// When the engine has work, from the inbox or of its own.
     wakes_at: Instant,
@@ -67,6 +70,7 @@ impl SimWorker {
             engine,
             disk,
             gateway,
+            slow: None,
             inbox: Vec::new(),
             wakes_at: Instant::default(),
             is_probed: false,
@@ -169,8 +173,11 @@ impl ClusterWorld {
         worker.wakes_at = Instant::default();
     }
 
-    /// Runs a core if it has work and has not stalled.
+    /// Runs a core if it has work, and is neither stalled nor in the middle of a turn.
     pub(super) fn run_core(&mut self, node: usize, core: CoreId) {
+        if !self.try_end_turn(node, core) {
+            return;
+        }
         let now = self.now.monotonic;
         let worker = self.process_mut(node).worker(core);
         if worker.stalled_since.is_some() {
@@ -178,6 +185,7 @@ impl ClusterWorld {
         }
         let is_probed = std::mem::take(&mut worker.is_probed);
         if worker.wakes_at <= now
+            || worker.slow.as_ref().is_some_and(|it| it.is_due(now))
             || worker
                 .gateway
                 .as_ref()
@@ -199,6 +207,7 @@ impl ClusterWorld {
         worker.gateway.iter_mut().for_each(|it| it.set_time(now));
         worker.receive_from_disk();
         let mut inbox = std::mem::take(&mut worker.inbox);
+        self.admit_input(node, core, &mut inbox);
         for input in inbox.drain(..) {
             self.show_to_gateway(node, core, &input);
             self.on_core_input(node, core, input);
@@ -208,10 +217,20 @@ impl ClusterWorld {
         worker.inbox = inbox;
         if self.scenario.has_fleet {
             self.feed_from_gateway(node, core);
-            self.process_mut(node).worker(core).run_engine(step);
-            self.return_to_gateway(node, core);
+        }
+        let worker = self.process_mut(node).worker(core);
+        worker.run_engine(step);
+        if worker.slow.is_some() {
+            self.try_end_turn(node, core);
         } else {
-            self.process_mut(node).worker(core).run_engine(step);
+            self.end_turn(node, core);
+        }
+    }
+
+    /// Sends what a turn has produced.
+    pub(super) fn end_turn(&mut self, node: usize, core: CoreId) {
+        if self.scenario.has_fleet {
+            self.return_to_gateway(node, core);
         }
         self.perform(node, core);
     }
@@ -247,6 +266,9 @@ impl ClusterWorld {
 
     pub(super) fn answer_probe(&mut self, node: usize, core: CoreId) {
         let links = self.silences(node, core);
+        if let Some(slow) = &mut self.process_mut(node).worker(core).slow {
+            slow.on_probed(&links);
+        }
         let stored = self.process(node).workers[core.index()]
             .engine
             .data()

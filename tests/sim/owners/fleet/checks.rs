@@ -9,6 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use rollcall_core::gateway::leases::LeaseReply;
+use rollcall_core::gateway_table::{CallResult, Reply};
 use rollcall_core::history::{Cause, Change, entries_in};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -124,6 +126,20 @@ impl ClusterWorld {
         if !is_right {
             self.report(format!(
                 "a query misses the acknowledged change of {provider:?}: {list:?}"
+            ));
+        }
+    }
+
+    /// Load must not make a client register again, because that is more load.
+    pub(super) fn check_lease_is_known(&mut self, call: OpenCall, result: &CallResult) {
+        let provider = &self.fleet.apps[call.app].provider;
+        if self.load.has_clients()
+            && call.kind == CallKind::Heartbeat
+            && provider.is_wanted()
+            && matches!(result, Ok(Reply::Lease(LeaseReply::Unknown)))
+        {
+            self.report(format!(
+                "a living lease is called unknown: {provider:?} in {call:?}"
             ));
         }
     }

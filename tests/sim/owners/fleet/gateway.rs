@@ -108,7 +108,7 @@ pub(in crate::owners) struct SimGateway {
     wakes_at: Instant,
 }
 
-fn address_of(app: usize, port: u16) -> SocketAddr {
+pub(super) fn address_of(app: usize, port: u16) -> SocketAddr {
     ([10, 1, 0, app as u8], port).into()
 }
 

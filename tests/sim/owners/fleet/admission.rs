@@ -1,0 +1,55 @@
+//! The calls of the fleet at a core with admission control.
+
+use rollcall_core::admission::{OVERLOADED, RequestSource, RequestTraits, WorkClass};
+use rollcall_core::gateway::{Refusal, RefusalKind, answers};
+use rollcall_core::model::version::DatumVersion;
+use rollcall_core::protocol::nacos::failure::CallType;
+use rollcall_core::support::address_key::AddressKey;
+
+use super::gateway::{GatewayInput, address_of};
+use super::{CallKind, Delivery, Fleet, SDKS};
+
+impl Fleet {
+    /// Classifies a call as the front ends do. Heartbeats and health checks bypass admission control.
+    pub(in crate::owners) fn traits_of(
+        &self,
+        input: &GatewayInput,
+        bytes: usize,
+    ) -> Option<RequestTraits> {
+        let GatewayInput::Call { ticket, .. } = input else {
+            return None;
+        };
+        let call = self.calls[ticket];
+        let (class, call_type) = match call.kind {
+            CallKind::Heartbeat => return None,
+            CallKind::Write(_) => (WorkClass::Registration, CallType::Instance),
+            CallKind::Subscribe | CallKind::Resubscribe | CallKind::Watch => {
+                (WorkClass::Read, CallType::Subscribe)
+            }
+            CallKind::Refresh | CallKind::Query | CallKind::Verify(_) | CallKind::Poll => {
+                (WorkClass::Read, CallType::Query)
+            }
+        };
+        let address = RequestSource::Address(AddressKey::exact(address_of(call.app, 0).ip()));
+        Some(RequestTraits {
+            source: call.connection.map_or(address, RequestSource::Connection),
+            class,
+            is_deregistration: class == WorkClass::Registration
+                && !self.apps[call.app].provider.is_wanted(),
+            is_refusable: answers::may_shed(SDKS[call.app].reported(), call_type),
+            bytes,
+        })
+    }
+
+    /// Responds to a call that admission control has refused.
+    pub(in crate::owners) fn shed(&mut self, input: &GatewayInput) {
+        if let GatewayInput::Call { ticket, .. } = *input {
+            let refusal = Refusal::new(RefusalKind::Busy, OVERLOADED);
+            self.inbox.push(Delivery::Response(
+                ticket,
+                Err(refusal),
+                DatumVersion::UNKNOWN,
+            ));
+        }
+    }
+}
