@@ -5,7 +5,6 @@
 //! acknowledged. A list that comes too early is skipped, and asked for again.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::time::Duration;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -57,8 +56,10 @@ struct ListCall<C> {
     floor: Option<DatumVersion>,
     /// The version of the last list that it did not take.
     skipped: Option<DatumVersion>,
-    /// Timeouts count checks and not time, so that a stall of the core fails no call.
-    checks: u32,
+    /// When the session accepted its subscription.
+    accepted_at: Instant,
+    /// Which other copies its last check asked for.
+    fallback: Option<Fallback>,
 }
 
 impl<C> ListCalls<C> {
@@ -159,7 +160,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         }
         let number = self.next_number();
         self.connections
-            .send(id, barrier(number, grant, &format, kind, Duration::ZERO));
+            .send(id, barrier(number, grant, &format, kind, None));
         if let Err(reason) = self.add_subscription(id, number, grant, &name, format.clone()) {
             return self.respond(call, Err(reason.into()));
         }
@@ -177,7 +178,8 @@ impl<H: GatewayHost> GatewayTable<H> {
             format,
             floor: None,
             skipped: None,
-            checks: 0,
+            accepted_at: self.now.monotonic,
+            fallback: None,
         };
         self.lists.calls.insert(number, call);
     }
@@ -190,6 +192,7 @@ impl<H: GatewayHost> GatewayTable<H> {
         if let Err(reason) = outcome {
             return self.fail_list_call(number, reason.into());
         }
+        call.accepted_at = self.now.monotonic;
         if let Some(call) = call
             .call
             .take_if(|_| matches!(call.kind, ListCallKind::Watch { .. }))
@@ -305,8 +308,9 @@ impl<H: GatewayHost> GatewayTable<H> {
             let Some(call) = self.lists.calls.get_mut(&number) else {
                 continue;
             };
-            call.checks += 1;
-            let waited = limits::LIST_CALL_CHECK_INTERVAL * call.checks;
+            // A stall restarts the wait, because the list may be among the unread input.
+            let stalled_at = self.condition.stalled_at.unwrap_or_default();
+            let waited = now.since(call.accepted_at.max(stalled_at));
             if waited >= limits::NACOS_LIST_TIMEOUT {
                 self.answer_without_list(number);
                 self.end_list_call(number);
@@ -316,8 +320,14 @@ impl<H: GatewayHost> GatewayTable<H> {
                 // The owner is out of reach, and the last known list is the best there is.
                 call.floor = Some(DatumVersion::new(0));
             } else {
+                call.fallback = match call.fallback {
+                    None => {
+                        (waited >= limits::COPY_REQUEST_AFTER).then_some(Fallback::FirstReplica)
+                    }
+                    Some(_) => Some(Fallback::AnyCopy),
+                };
                 // The request for the version may be lost, or a new owner may have a lower one.
-                let barrier = barrier(number, &call.grant, &call.format, call.kind, waited);
+                let barrier = barrier(number, &call.grant, &call.format, call.kind, call.fallback);
                 self.connections.send(call.connection, barrier);
             }
             // A client that is behind with its pushes gets only first lists.
@@ -404,22 +414,13 @@ fn barrier(
     grant: &Grant,
     format: &ListFormat,
     kind: ListCallKind,
-    waited: Duration,
+    fallback: Option<Fallback>,
 ) -> Event {
     let projection = match format {
         ListFormat::Json => Projection::Json,
         ListFormat::Instances(filter) => Projection::Instances(filter.clone()),
     };
     let is_long_poll = kind == ListCallKind::Watch { is_long_poll: true };
-    let fallback = waited
-        .checked_sub(limits::COPY_REQUEST_AFTER)
-        .map(|overdue| {
-            if overdue < limits::LIST_CALL_CHECK_INTERVAL {
-                Fallback::FirstReplica
-            } else {
-                Fallback::AnyCopy
-            }
-        });
     Event::Barrier(Barrier {
         number,
         service: grant.service().clone(),

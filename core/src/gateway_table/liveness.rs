@@ -19,7 +19,8 @@ use super::{ClientKind, GatewayEffect, GatewayHost, GatewayTable};
 /// What has happened to this core and its node.
 #[derive(Debug, Default)]
 pub(super) struct NodeCondition {
-    stalled_at: Option<Instant>,
+    pub(super) stalled_at: Option<Instant>,
+    grpc_input_lag: Duration,
     asked_to_move_at: Option<Instant>,
     /// The node is isolated, and other session nodes may be up.
     pub(super) is_cut_off: bool,
@@ -100,6 +101,11 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.on_lease_event(LeaseEvent::Stalled);
     }
 
+    /// Records how long the input of gRPC clients waits to be read. The answer to a probe gets that much longer.
+    pub fn set_grpc_input_lag(&mut self, lag: Duration) {
+        self.condition.grpc_input_lag = lag.min(limits::INPUT_LAG_EXTENSION_MAX);
+    }
+
     /// Starts refusing the repeated requests of clients without a connection.
     pub fn ask_to_move(&mut self) {
         self.condition.asked_to_move_at = Some(self.now.monotonic);
@@ -139,13 +145,12 @@ impl<H: GatewayHost> GatewayTable<H> {
         else {
             return;
         };
+        let probe_timeout = limits::NACOS_PROBE_TIMEOUT + self.condition.grpc_input_lag;
         match connection.probed_at {
             _ if connection.redirect_deadline.is_some_and(|at| at <= now) => {
                 self.close(id, SocketEndedBy::Us(CloseReason::Drain));
             }
-            Some(at) if now.since(at) >= limits::NACOS_PROBE_TIMEOUT => {
-                self.close(id, SocketEndedBy::Silent)
-            }
+            Some(at) if now.since(at) >= probe_timeout => self.close(id, SocketEndedBy::Silent),
             None if now.since(connection.active_at) >= limits::NACOS_IDLE_TIMEOUT => {
                 connection.probed_at = Some(now);
                 self.emit(GatewayEffect::Probe(id));

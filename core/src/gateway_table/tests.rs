@@ -382,6 +382,39 @@ fn an_idle_client_is_probed_and_closed_unless_it_answers() {
 }
 
 #[test]
+fn a_probe_waits_for_unread_input_but_not_for_ever() {
+    for (lag_s, extension_ms) in [(10, 10_000), (1_000, 60_000)] {
+        let mut node = Node::new();
+        node.provider("x");
+        node.table.set_grpc_input_lag(Duration::from_secs(lag_s));
+
+        assert_eq!(node.run(22_000 + extension_ms), ["probe"]);
+        assert_eq!(node.run(3_000), ["close Silent"]);
+    }
+}
+
+#[test]
+fn a_call_without_a_list_is_refused_in_time_although_its_checks_are_late() {
+    let mut node = Node::new();
+    let id = node.provider("x");
+    node.withheld = Some(Vec::new());
+    node.table.subscribe(id, &read("a"), all(), "call");
+    assert!(node.run(50).is_empty());
+
+    let seen = [(); 3].map(|()| {
+        let mut now = node.engine.now();
+        now.monotonic = now.monotonic + Duration::from_millis(850);
+        node.engine.set_time(now);
+        node.run(10).concat()
+    });
+
+    assert_eq!(
+        seen,
+        ["", "", "call: instance list not available yet; retry"]
+    );
+}
+
+#[test]
 fn a_node_that_is_cut_off_returns_a_list_again_only_to_a_poller_that_retries() {
     let mut node = Node::new();
     let first = node.provider("x");
