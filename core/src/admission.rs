@@ -133,6 +133,11 @@ impl<T> AdmissionControl<T> {
             self.stored_writes.room(now, conditions.stored_writes);
     }
 
+    /// Lets only `count` more handshakes start until the next call.
+    pub fn limit_handshakes(&mut self, count: u64) {
+        self.room[WorkClass::Handshake.index()] = count;
+    }
+
     /// Whether a request may start at once. If so, it counts as started.
     #[inline]
     pub fn try_start(&mut self, class: WorkClass) -> bool {
@@ -171,7 +176,10 @@ impl<T> AdmissionControl<T> {
         if self.checks_at <= self.now {
             self.checks_at = self.now + limits::ADMISSION_CHECK_INTERVAL;
             for class in WorkClass::ALL {
-                let cutoff = self.now - limits::ADMISSION_WAIT_MAX;
+                let cutoff = match class {
+                    WorkClass::Handshake => self.now - limits::ADMISSION_HANDSHAKE_WAIT_MAX,
+                    _ => self.now - limits::ADMISSION_WAIT_MAX,
+                };
                 let refused = self.waiting[class.index()].expire(cutoff, out);
                 self.on_refused(class, refused);
             }
@@ -183,7 +191,10 @@ impl<T> AdmissionControl<T> {
         };
         while let Some(class) = self.next_startable() {
             self.next_class = class.index() + 1;
-            let (room, cutoff) = (self.room_for(class), self.now - wait_max);
+            let (room, cutoff) = match class {
+                WorkClass::Handshake => (1, self.now - limits::ADMISSION_HANDSHAKE_STALE_AFTER),
+                _ => (self.room_for(class), self.now - wait_max),
+            };
             let visit = self.waiting[class.index()].visit_next(room, cutoff, out);
             self.on_started(class, visit.started);
             self.on_refused(class, visit.refused);
@@ -197,6 +208,18 @@ impl<T> AdmissionControl<T> {
             .iter_mut()
             .flat_map(|it| it.remove_source(source))
             .collect()
+    }
+
+    /// Drops the handshake of a client that has disconnected. After a long wait, it counts as refused.
+    pub fn withdraw_handshake(&mut self, source: RequestSource, held_at: Instant, request: &T)
+    where
+        T: PartialEq,
+    {
+        let was_waiting =
+            self.waiting[WorkClass::Handshake.index()].remove(source, held_at, request);
+        if was_waiting && self.now >= held_at + limits::ADMISSION_WAIT_MAX {
+            self.on_refused(WorkClass::Handshake, 1);
+        }
     }
 
     /// When the next turn must begin, unless progress or a request causes one earlier.

@@ -309,26 +309,68 @@ fn one_client_cannot_take_all_memory() {
     assert_eq!(control.counts().refused, [0, 299, 0, 0]);
 }
 
+fn handshake(host: u32) -> RequestTraits {
+    RequestTraits {
+        source: RequestSource::Address(AddressKey::exact(host.to_be_bytes().into())),
+        ..traits(0, WorkClass::Handshake)
+    }
+}
+
 #[test]
 fn the_newest_handshake_goes_first_once_the_oldest_is_stale() {
-    let mut control = control();
-    let source = RequestSource::Address(AddressKey::exact([10, 0, 0, 1].into()));
-    for ms in [0, 1_000, 2_000] {
+    for hosts in [[1, 1, 1], [1, 2, 3]] {
+        let mut control = control();
+        for (host, ms) in hosts.into_iter().zip([0, 1_000, 2_000]) {
+            assert_eq!(control.hold(at(ms), handshake(host), ms), Ok(()));
+        }
+
         assert_eq!(
-            control.hold(
-                at(ms),
-                RequestTraits {
-                    source,
-                    ..traits(0, WorkClass::Handshake)
-                },
-                ms
-            ),
-            Ok(())
+            release(&mut control, at(2_100), unconfirmed(0)),
+            [Start(2_000), Start(1_000), Start(0)]
+        );
+    }
+}
+
+#[test]
+fn a_storm_of_handshakes_starts_only_fresh_ones_from_any_number_of_addresses() {
+    for hosts in [1, 7, 200, 5_000] {
+        let mut control = control();
+        for turn in 0..100 {
+            let now = at(200 * turn);
+            for number in 30 * turn..30 * (turn + 1) {
+                assert_eq!(control.hold(now, handshake(number % hosts), turn), Ok(()));
+            }
+            control.limit_handshakes(2);
+
+            let decisions = release(&mut control, now, unconfirmed(0));
+
+            assert!(
+                matches!(decisions[..], [Start(first), Start(second)] if first.min(second) + 1 >= turn),
+                "{hosts} hosts, turn {turn}: {decisions:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_handshake_waits_until_its_client_leaves_or_a_long_deadline_passes() {
+    let mut control = control();
+    control.limit_handshakes(0);
+    for number in 0..3 {
+        assert_eq!(control.hold(at(0), handshake(1), number), Ok(()));
+    }
+
+    for (ms, number, refused) in [(100, 1, 0), (3_000, 2, 1), (29_000, 2, 1)] {
+        assert_eq!(release(&mut control, at(ms), unconfirmed(0)), []);
+        control.withdraw_handshake(handshake(1).source, at(0), &number);
+        assert_eq!(
+            control.counts().refused[WorkClass::Handshake.index()],
+            refused
         );
     }
 
     assert_eq!(
-        release(&mut control, at(2_100), unconfirmed(0)),
-        [Refuse(0), Start(2_000), Start(1_000)]
+        release(&mut control, at(30_100), unconfirmed(0)),
+        [Refuse(0)]
     );
 }

@@ -1,6 +1,6 @@
 //! The waiting requests of one class, and the order in which their sources are served.
 //!
-//! Each source stands in one of three lines. An SDK mostly waits for each response, so it has a single
+//! Each source stands in one of four lines. An SDK mostly waits for each response, so it has a single
 //! request and stands in a short line. A client that floods has several, and stands behind its like.
 
 use std::collections::VecDeque;
@@ -17,9 +17,11 @@ enum Line {
     /// Sources that had no waiting request before this one.
     Single,
     Backlog,
+    /// Sources with only stale handshakes. They are served when no other waits, the newest first.
+    Stale,
 }
 
-/// The order in which the lines are served. None can starve another.
+/// The order in which the first three lines are served. None can starve another.
 const SCHEDULE: [Line; 6] = [
     Line::Urgent,
     Line::Single,
@@ -54,7 +56,7 @@ pub(super) struct SourceVisit {
 
 #[derive(Debug, Default)]
 struct Lines {
-    entries: [VecDeque<(RequestSource, u64)>; 3],
+    entries: [VecDeque<(RequestSource, u64)>; 4],
     last_ticket: u64,
     /// The position in `SCHEDULE`.
     cursor: usize,
@@ -113,7 +115,7 @@ impl<T> WaitingRequests<T> {
             });
         if traits.is_deregistration && queue.line != Line::Urgent {
             self.lines.join(Line::Urgent, traits.source, queue);
-        } else if queue.requests.is_empty() {
+        } else if queue.requests.is_empty() || queue.line == Line::Stale {
             self.lines.join(Line::Single, traits.source, queue);
         }
         queue.deregistrations += usize::from(traits.is_deregistration);
@@ -143,6 +145,11 @@ impl<T> WaitingRequests<T> {
                 self.lines.repeat();
                 continue;
             };
+            if queue.line != Line::Stale && queue.has_only_stale_handshakes(cutoff) {
+                self.lines.join(Line::Stale, source, queue);
+                self.lines.repeat();
+                continue;
+            }
             if queue.line == Line::Single && queue.requests.len() > 1 {
                 self.lines.join(Line::Backlog, source, queue);
                 self.lines.repeat();
@@ -199,6 +206,31 @@ impl<T> WaitingRequests<T> {
         refused
     }
 
+    /// Drops one request. Returns false if it is not waiting.
+    pub(super) fn remove(&mut self, source: RequestSource, arrived_at: Instant, request: &T) -> bool
+    where
+        T: PartialEq,
+    {
+        let Some(queue) = self.sources.get_mut(&source) else {
+            return false;
+        };
+        let first = queue
+            .requests
+            .partition_point(|it| it.arrived_at < arrived_at);
+        let mut of_turn = queue
+            .requests
+            .range(first..)
+            .take_while(|it| it.arrived_at == arrived_at);
+        let Some(offset) = of_turn.position(|it| it.request == *request) else {
+            return false;
+        };
+        queue.take(first + offset, &mut self.totals);
+        if queue.requests.is_empty() {
+            self.sources.remove(&source);
+        }
+        true
+    }
+
     /// Drops the requests of a source, and returns the deregistrations among them.
     pub(super) fn remove_source(&mut self, source: RequestSource) -> Vec<T> {
         let mut deregistrations = Vec::new();
@@ -212,6 +244,12 @@ impl<T> WaitingRequests<T> {
 }
 
 impl<T> SourceQueue<T> {
+    fn has_only_stale_handshakes(&self, cutoff: Instant) -> bool {
+        self.requests
+            .back()
+            .is_some_and(|it| it.traits.class == WorkClass::Handshake && it.arrived_at < cutoff)
+    }
+
     fn serve(
         &mut self,
         room: u64,
@@ -272,11 +310,12 @@ impl Lines {
     }
 
     fn pop(&mut self) -> Option<(RequestSource, u64)> {
-        (0..SCHEDULE.len()).find_map(|_| {
+        let scheduled = (0..SCHEDULE.len()).find_map(|_| {
             let line = SCHEDULE[self.cursor];
             self.cursor = (self.cursor + 1) % SCHEDULE.len();
             self.entries[line as usize].pop_front()
-        })
+        });
+        scheduled.or_else(|| self.entries[Line::Stale as usize].pop_back())
     }
 
     /// Gives the line of the last entry another turn, because that entry was not served.

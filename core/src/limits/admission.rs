@@ -9,6 +9,11 @@ pub const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(2);
 pub const ADMISSION_WAIT_MAX_WHEN_SHEDDING: Duration = Duration::from_millis(750);
 /// That shorter wait applies for this long after a refusal.
 pub const ADMISSION_SHEDDING_PERIOD: Duration = Duration::from_secs(1);
+/// A TLS handshake that has waited this long goes behind newer ones. Its client needs the rest of its
+/// timeout for several round trips.
+pub const ADMISSION_HANDSHAKE_STALE_AFTER: Duration = Duration::from_millis(250);
+/// It is refused only after this long. Its refusal is a close, which tells a client no more than its own timeout.
+pub const ADMISSION_HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Interval at which waiting requests are checked for their deadline.
 pub const ADMISSION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The length of a turn that a saturated core aims for. Links and health checks wait this long.
