@@ -18,6 +18,7 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use rollcall_core::gateway::Refusal;
@@ -32,8 +33,8 @@ use crate::buffer_budget::{BufferAccount, BufferKind};
 use crate::executor::WakeHandle;
 use crate::http::Http2Connection;
 use crate::net::{
-    self, Admission, CloseReason, Flow, FrameLen, Framing, Net, NetOptions, Outgoing,
-    SocketBacklog, SocketEndedBy, TransportKind,
+    self, Admission, CloseReason, Flow, FrameLen, Framing, HandshakeQueue, Net, NetOptions,
+    Outgoing, SocketBacklog, SocketEndedBy, TransportKind,
 };
 use crate::tls::PeerCertificate;
 
@@ -212,10 +213,16 @@ impl<S: GrpcService> GrpcServer<S> {
         if let Some(mut compressor) = self.clients.memory.compressor() {
             compressor.forget_finished();
         }
+        // The rest of a message may have arrived and be unread.
+        let expired_until = now - self.net.backlog().input_lag;
         let mut late = Vec::new();
         for client in self.clients.open.iter_mut().flatten() {
             client.http2.shrink();
-            if client.http2.next_timeout().is_some_and(|at| at <= now) {
+            if client
+                .http2
+                .next_timeout()
+                .is_some_and(|at| at <= expired_until)
+            {
                 late.push(client.id);
             }
         }
@@ -244,6 +251,16 @@ impl<S: GrpcService> GrpcServer<S> {
     /// See [`Net::backlog`].
     pub fn backlog(&self) -> SocketBacklog {
         self.net.backlog()
+    }
+
+    /// See [`Net::input_lag`].
+    pub fn input_lag(&self, now: Instant) -> Duration {
+        self.net.input_lag(now)
+    }
+
+    /// See [`Net::handshakes`].
+    pub fn handshakes(&self) -> &HandshakeQueue {
+        self.net.handshakes()
     }
 
     /// Stops accepting. Open connections stay open.

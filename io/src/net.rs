@@ -9,6 +9,8 @@ mod admission;
 mod budget;
 mod closing;
 mod connection;
+mod handshakes;
+mod input_lag;
 mod outgoing;
 mod plain;
 mod pool;
@@ -41,6 +43,7 @@ pub use admission::{
     Admission, AdmissionError, AppPermit, ConnectionLimits, ConnectionPermit, ConnectionlessPermit,
     LimitKey,
 };
+pub use handshakes::HandshakeQueue;
 pub use outgoing::Outgoing;
 pub use service::{CloseReason, Flow, FrameLen, FrameService, Framing, SocketEndedBy};
 pub use settings::NetOptions;
@@ -56,7 +59,7 @@ use pool::Pool;
 use ring::NetRing;
 use sending::LongSendQueue;
 use slots::{ConnectionSlots, Deadline};
-use stall::DeferredCloses;
+use stall::{DeferredCloses, ReadProgress};
 use tls_mode::CoreTlsState;
 use transport::{SocketKey, SocketTransport};
 
@@ -89,6 +92,8 @@ pub struct Net<F: Framing> {
     partial_bytes: usize,
     account: BufferAccount,
     tls: CoreTlsState,
+    handshakes: HandshakeQueue,
+    progress: ReadProgress,
     traffic: Traffic,
     framing: PhantomData<F>,
 }
@@ -182,6 +187,8 @@ impl<F: Framing> Net<F> {
         Self {
             core,
             slots: ConnectionSlots::new(settings.connections_max),
+            handshakes: HandshakeQueue::new(settings.partial_bytes_max),
+            progress: ReadProgress::default(),
             settings,
             transport,
             pool: Pool::default(),
@@ -243,10 +250,11 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    /// Closes the listeners; connections stay.
+    /// Closes the listeners. The connections that the service knows stay.
     pub fn stop_accepting(&mut self) {
         self.accepting.stop();
         self.transport.close_listeners();
+        self.refuse_unannounced();
     }
 
     /// How many connections there are, closing ones included.
@@ -257,7 +265,7 @@ impl<F: Framing> Net<F> {
     /// The connections that are not closing.
     pub fn open_connections(&self) -> impl Iterator<Item = ConnectId> {
         let open = self.slots.iter().filter(|(_, connection)| {
-            connection.phase == ConnectionPhase::Open && !connection.awaits_proxy_header()
+            connection.phase == ConnectionPhase::Open && connection.announcement.is_none()
         });
         open.map(|(key, _)| self.id(key))
     }
@@ -286,9 +294,14 @@ impl<F: Framing> Net<F> {
     /// How far the core was behind at its last poll.
     pub fn backlog(&self) -> SocketBacklog {
         SocketBacklog {
-            input_lag: Duration::ZERO,
+            input_lag: self.input_lag(self.now),
             has_deferred_sends: !self.long_sends.is_empty(),
         }
+    }
+
+    /// How long input may have been unread at `now`, which includes the time since the last poll.
+    pub fn input_lag(&self, now: Instant) -> Duration {
+        now.since(self.progress.read_until(now))
     }
 
     /// The traffic counters.
@@ -358,7 +371,7 @@ impl<F: Framing> Net<F> {
         let ends = self.deferred_closes.is_due() || !self.ended.is_empty();
         if waits
             || ends
-            || self.tls.has_waiting()
+            || self.handshakes.has_waiting()
             || !self.writable.is_empty()
             || !self.long_sends.is_empty()
         {
@@ -368,7 +381,11 @@ impl<F: Framing> Net<F> {
         if deadline.is_some_and(|deadline| deadline <= now.monotonic) {
             return false;
         }
-        self.transport.prepare_sleep(now.monotonic, deadline)
+        let may_sleep = self.transport.prepare_sleep(now.monotonic, deadline);
+        if may_sleep {
+            self.progress.on_sleep();
+        }
+        may_sleep
     }
 
     fn id(&self, key: SocketKey) -> ConnectId {

@@ -5,7 +5,7 @@
 pub enum SocketEndedBy {
     /// The peer closed or reset it.
     Peer,
-    /// The same, but during a stall of this core, which may have been the cause.
+    /// The same, but while this core was stalled or seconds behind with reading, which may have been the cause.
     PeerDuringStall,
     /// The peer acknowledged neither data nor keepalive probes.
     Unreachable,

@@ -14,10 +14,12 @@ use socket2::SockRef;
 use crate::listener;
 use crate::log_limit::LogLimiter;
 
+use super::connection::Announcement;
 use super::proxied::ProxiedSocket;
 use super::tls_mode::ConnectionTls;
 use super::{
-    Admission, AdmissionError, Deadline, FrameService, Framing, Net, NetConnection, SocketKey,
+    Admission, AdmissionError, CloseReason, ConnectionPhase, Deadline, FrameService, Framing, Net,
+    NetConnection, SocketEndedBy, SocketKey,
 };
 
 /// At most one refusal is logged per interval.
@@ -92,6 +94,7 @@ impl<F: Framing> Net<F> {
             connection.tls_mode = ConnectionTls::Plain;
             connection.partial.extend_from_slice(unread);
             self.partial_bytes += connection.partial.capacity();
+            self.announce(key, service);
             self.offer_again(key, service);
         }
     }
@@ -122,7 +125,14 @@ impl<F: Framing> Net<F> {
             .admission
             .trusted_proxies()
             .contains(peer.ip());
-        connection.proxied = is_proxy.then(|| ProxiedSocket::new(peer.ip(), local));
+        connection.proxied = is_proxy.then(|| ProxiedSocket::new(peer.ip()));
+        let is_announced_later = is_proxy || self.settings.tls.is_some();
+        connection.announcement = is_announced_later.then(|| {
+            Box::new(Announcement {
+                local,
+                is_forwarded: false,
+            })
+        });
         let key = self.slots.insert(connection);
         // This fails only for a dead socket, whose end is reported soon.
         let _ = listener::spread_keepalive(&socket, key.slot as usize);
@@ -134,7 +144,7 @@ impl<F: Framing> Net<F> {
             return None;
         }
         self.traffic.opened += 1;
-        if !is_proxy {
+        if !is_announced_later {
             service.opened(self.id(key), peer, local);
         }
         self.schedule(key, Deadline::Idle);
@@ -145,6 +155,31 @@ impl<F: Framing> Net<F> {
             self.finish_stall_recovery();
         }
         Some(key)
+    }
+
+    /// Reports a connection to the service, unless the service knows it.
+    pub(super) fn announce<S: FrameService<F>>(&mut self, key: SocketKey, service: &mut S) {
+        let id = self.id(key);
+        if let Some(connection) = self.slots.find(key)
+            && let Some(announcement) = connection.announcement.take()
+        {
+            service.opened(id, connection.peer, announcement.local);
+            if announcement.is_forwarded {
+                service.on_forwarded(id);
+            }
+        }
+    }
+
+    /// Resets the connections that the service does not know, and so cannot move to another node.
+    pub(super) fn refuse_unannounced(&mut self) {
+        let unannounced = self
+            .slots
+            .iter()
+            .filter(|(_, it)| it.phase == ConnectionPhase::Open && it.announcement.is_some());
+        for key in Vec::from_iter(unannounced.map(|(key, _)| key)) {
+            self.traffic.refused_draining += 1;
+            self.abort(key, SocketEndedBy::Us(CloseReason::Drain));
+        }
     }
 
     /// Resets the connection, so that the client tries another node at once.

@@ -59,7 +59,7 @@ impl<F: Framing> Net<F> {
         else {
             return;
         };
-        if connection.awaits_proxy_header() {
+        if connection.announcement.is_some() {
             return self.release(key);
         }
         let unreported = if ended_by == SocketEndedBy::Peer || !ended_by.flushes() {
@@ -106,7 +106,7 @@ impl<F: Framing> Net<F> {
             return;
         };
         match connection.phase {
-            ConnectionPhase::Open if connection.awaits_proxy_header() => {}
+            ConnectionPhase::Open if connection.announcement.is_some() => {}
             // Bounded by the connections: each ends once.
             ConnectionPhase::Open => self.ended.push_back((key, ended_by)),
             ConnectionPhase::Flushing(Some(unreported)) => self.ended.push_back((key, unreported)),
@@ -126,6 +126,9 @@ impl<F: Framing> Net<F> {
         connection.phase = ConnectionPhase::Releasing;
         connection.close_by = self.now + self.settings.release_max;
         self.partial_bytes -= connection.partial_bytes();
+        if let ConnectionTls::Waiting(hello) = &connection.tls_mode {
+            self.handshakes.on_closed(key, connection.peer, hello);
+        }
         connection.tls_mode = ConnectionTls::Plain;
         self.pool
             .recycle_partial(std::mem::take(&mut connection.partial));
@@ -153,18 +156,20 @@ impl<F: Framing> Net<F> {
     pub(super) fn report_closes<S: FrameService<F>>(&mut self, service: &mut S) -> bool {
         let has_closes = !self.ended.is_empty();
         while let Some((key, ended_by)) = self.ended.pop_front() {
+            let ended_by = self.progress.cause_of_close(self.now, ended_by);
             service.closed(self.id(key), ended_by);
         }
         has_closes
     }
 
-    /// Handles all expired deadlines.
+    /// Handles all expired deadlines. One expires only when the input that arrived before it has been read.
     pub(super) fn handle_deadlines<S: FrameService<F>>(&mut self, service: &mut S) -> bool {
         let mut acted = self.retry_accepting(false);
-        while let Some((key, deadline)) = self.slots.next_due(self.now) {
+        let expired_until = self.progress.read_until(self.now);
+        while let Some((key, deadline)) = self.slots.next_due(expired_until) {
             let Some(key) = key else { continue };
             match self.due(key, deadline) {
-                Some(due) if due <= self.now => {
+                Some(due) if due <= expired_until => {
                     acted = true;
                     self.on_timeout(key, deadline, service);
                 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 
 use super::outgoing::{InFlightSend, Outgoing};
@@ -17,6 +18,8 @@ use super::tls_mode::ConnectionTls;
 pub(crate) struct NetConnection {
     pub(crate) peer: SocketAddr,
     pub(crate) proxied: Option<Box<ProxiedSocket>>,
+    /// Present until the service knows the connection.
+    pub(crate) announcement: Option<Box<Announcement>>,
     pub(crate) tls_mode: ConnectionTls,
     pub(crate) opened_at: Instant,
     pub(crate) received_at: Instant,
@@ -44,6 +47,13 @@ pub(crate) struct NetConnection {
     pub(crate) turn_bytes: usize,
 }
 
+/// What the service learns about a connection after its PROXY protocol header and its wait for a key exchange.
+#[derive(Debug)]
+pub(crate) struct Announcement {
+    pub(crate) local: SocketAddr,
+    pub(crate) is_forwarded: bool,
+}
+
 /// The closing phase of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectionPhase {
@@ -67,8 +77,6 @@ pub(crate) struct ReadPauses {
     pub(crate) no_room: bool,
     /// The connection has used its receive budget for this turn.
     pub(crate) over_budget: bool,
-    /// The connection is queued for its TLS handshake.
-    pub(crate) handshake_queued: bool,
 }
 
 impl NetConnection {
@@ -77,6 +85,7 @@ impl NetConnection {
         Self {
             peer,
             proxied: None,
+            announcement: None,
             tls_mode: ConnectionTls::Plain,
             opened_at: now,
             received_at: now,
@@ -114,7 +123,13 @@ impl NetConnection {
     pub(crate) fn wants_bytes(&self) -> bool {
         match self.phase {
             ConnectionPhase::Open => {
-                self.takes_frames() && !self.pauses.over_budget && !self.peer_ended
+                let has_room = match &self.tls_mode {
+                    ConnectionTls::Waiting(hello) => {
+                        hello.bytes.len() < limits::TLS_WAITING_BYTES_MAX
+                    }
+                    _ => self.takes_frames(),
+                };
+                has_room && !self.pauses.over_budget && !self.peer_ended
             }
             ConnectionPhase::Flushing(_) | ConnectionPhase::Lingering => {
                 !self.pauses.over_budget && !self.peer_ended
@@ -126,12 +141,9 @@ impl NetConnection {
     /// Whether frames are passed to the service.
     pub(crate) fn takes_frames(&self) -> bool {
         let ReadPauses {
-            paused,
-            no_room,
-            handshake_queued,
-            ..
+            paused, no_room, ..
         } = self.pauses;
-        self.phase == ConnectionPhase::Open && !paused && !no_room && !handshake_queued
+        self.phase == ConnectionPhase::Open && !paused && !no_room && !self.tls_mode.is_waiting()
     }
 
     /// Whether something is queued or in flight.

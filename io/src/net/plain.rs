@@ -12,6 +12,7 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use socket2::Socket as RawSocket;
 
+use super::input_lag::ReadRounds;
 use super::outgoing::InFlightSend;
 use super::settings::NetOptions;
 use super::transport::{
@@ -46,6 +47,7 @@ pub(crate) struct PlainSockets {
     ready: Vec<libc::epoll_event>,
     ready_count: usize,
     ready_next: usize,
+    rounds: ReadRounds,
     /// The socket being read until it is drained or has used its budget.
     reading: Option<SocketKey>,
     /// The index of the ready listener, and how many more connections it may deliver in this turn.
@@ -93,6 +95,7 @@ impl PlainSockets {
             ready: vec![no_event; READY_PER_TURN_MAX],
             ready_count: 0,
             ready_next: 0,
+            rounds: ReadRounds::default(),
             reading: None,
             accepting: None,
             to_send: Vec::new(),
@@ -149,6 +152,7 @@ impl PlainSockets {
     }
 
     fn on_timer(&mut self) {
+        self.rounds.end_round();
         self.fires_at = None;
         let mut count = [0; 8];
         // The timer is readable, so this read does not block.
@@ -316,11 +320,22 @@ fn write_parts(socket: &RawSocket, in_flight: &InFlightSend) -> io::Result<usize
 }
 
 impl SocketTransport for PlainSockets {
-    fn poll(&mut self) {
+    fn poll(&mut self, now: Instant) {
         self.alarm.acknowledge();
         self.ready_next = 0;
         // An interruption counts as no events. The next turn polls again.
         self.ready_count = self.epoll.take_ready(&mut self.ready).unwrap_or(0);
+        let begins_round = self.rounds.on_poll(now);
+        if self.ready_count < READY_PER_TURN_MAX {
+            self.rounds.end_round();
+        } else if begins_round {
+            // Epoll reports in the order of readiness, so the timer marks the end of what is ready now.
+            self.set_timer(now, Some(now + Duration::from_nanos(1)));
+        }
+    }
+
+    fn read_until(&self) -> Instant {
+        self.rounds.read_until()
     }
 
     fn next_event(&mut self) -> Option<SocketEvent> {

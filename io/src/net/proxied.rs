@@ -16,18 +16,16 @@ use super::{
 pub(crate) struct ProxiedSocket {
     /// The address under which the socket was admitted.
     pub(super) proxy: IpAddr,
-    local: SocketAddr,
-    /// Present until the service knows the connection.
+    /// Present until the client is known.
     pub(super) reader: Option<ProxyHeaderReader>,
     client_permit: Option<AppPermit>,
 }
 
 impl ProxiedSocket {
-    pub(super) fn new(proxy: IpAddr, local: SocketAddr) -> Box<Self> {
+    pub(super) fn new(proxy: IpAddr) -> Box<Self> {
         let reader = Some(ProxyHeaderReader::default());
         Box::new(Self {
             proxy,
-            local,
             reader,
             client_permit: None,
         })
@@ -67,7 +65,7 @@ impl<F: Framing> Net<F> {
                 let may_be_tls = matches!(connection.tls_mode, ConnectionTls::Undetected);
                 let first = connection.partial.first().copied().filter(|_| may_be_tls);
                 self.open_proxied(key, None, service)
-                    && first.is_none_or(|it| self.detect_tls(key, it))
+                    && first.is_none_or(|it| self.detect_tls(key, it, service))
             }
             Ok(HeaderProgress::Complete { taken, client }) => {
                 chunk.skipped = taken;
@@ -81,7 +79,7 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    /// Reports a proxy's connection to the service, as that of the `forwarded` client if it had a
+    /// Opens a proxy's connection, as that of the `forwarded` client if it had a
     /// header. Returns false if the connection was refused.
     pub(super) fn open_proxied<S: FrameService<F>>(
         &mut self,
@@ -89,7 +87,6 @@ impl<F: Framing> Net<F> {
         forwarded: Option<SocketAddr>,
         service: &mut S,
     ) -> bool {
-        let id = self.id(key);
         let Some(connection) = self.slots.find(key) else {
             return false;
         };
@@ -109,9 +106,11 @@ impl<F: Framing> Net<F> {
             connection.peer = client;
         }
         proxied.reader = None;
-        service.opened(id, connection.peer, proxied.local);
-        if forwarded.is_some() {
-            service.on_forwarded(id);
+        if let Some(announcement) = &mut connection.announcement {
+            announcement.is_forwarded = forwarded.is_some();
+        }
+        if self.settings.tls.is_none() {
+            self.announce(key, service);
         }
         true
     }

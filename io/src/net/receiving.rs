@@ -39,14 +39,20 @@ impl<F: Framing> Net<F> {
     pub fn poll<S: FrameService<F>>(&mut self, now: Now, service: &mut S) -> bool {
         self.now = now.monotonic;
         self.turn += 1;
-        self.transport.poll();
+        self.transport.poll(self.now);
         let mut worked = self.start_deferred_sends();
         worked |= self.handle_due_closes();
         worked |= self.handle_deferred(service);
-        worked |= self.resume_handshakes(service);
         while let Some(event) = self.transport.next_event() {
             worked = true;
             self.on_event(event, service);
+        }
+        self.progress
+            .on_polled(self.now, self.transport.read_until());
+        // After the events, which bring the newest clients and remove those that have left.
+        if self.handshakes.has_waiting() {
+            worked = true;
+            self.release_handshakes(service);
         }
         worked |= self.handle_deadlines(service);
         worked | self.report_closes(service)
@@ -133,15 +139,21 @@ impl<F: Framing> Net<F> {
         };
         if may_be_tls {
             let first = self.transport.bytes(&chunk)[0];
-            if !self.detect_tls(key, first) {
+            if !self.detect_tls(key, first, service) {
                 return self.transport.recycle(chunk);
             }
         }
-        if self.defer_handshake(key, &chunk) {
-            self.transport.recycle(chunk)
+        if self.awaits_key_exchange(key) {
+            self.on_hello(key, chunk, service)
         } else {
             self.process_input(key, Some(chunk), service)
         }
+    }
+
+    fn awaits_key_exchange(&mut self, key: SocketKey) -> bool {
+        self.slots
+            .find(key)
+            .is_some_and(|it| it.tls_mode.is_waiting())
     }
 
     /// Passes the frames in the buffered input and `chunk` to the service.
@@ -298,6 +310,11 @@ impl<F: Framing> Net<F> {
     }
 
     pub(super) fn on_receive_ended(&mut self, key: SocketKey, error: Option<io::Error>) {
+        if self.awaits_key_exchange(key) {
+            // A reset takes one packet, and an orderly close two.
+            self.transport.reset_on_close(key);
+            return self.release(key);
+        }
         if let Some(error) = error {
             return self.on_broken(key, &error);
         }

@@ -20,6 +20,7 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use socket2::SockRef;
 
+use super::input_lag::BufferWait;
 use super::outgoing::InFlightSend;
 use super::settings::NetOptions;
 use super::transport::{
@@ -68,6 +69,7 @@ struct RingSocket {
     wants_bytes: bool,
     receive: ReceiveState,
     is_to_arm: bool,
+    buffer_wait: Option<BufferWait>,
     sending: Option<Box<SendMessage>>,
     is_releasing: bool,
 }
@@ -222,6 +224,11 @@ impl NetRing {
             socket.receive = ReceiveState::Idle;
         }
         let wants_bytes = socket.wants_bytes && !socket.is_releasing;
+        let earlier_wait = socket.buffer_wait.take();
+        if completion.result == -libc::ENOBUFS && wants_bytes {
+            self.sockets[key.slot as usize].buffer_wait =
+                Some(self.queues.rounds.on_no_buffer(earlier_wait));
+        }
         let event = match (completion.result, buffer) {
             (1.., Some(buffer)) => {
                 let len =
@@ -330,8 +337,12 @@ fn fd_of(socket: &RingSocket) -> RawFd {
 }
 
 impl SocketTransport for NetRing {
-    fn poll(&mut self) {
-        self.queues.poll();
+    fn poll(&mut self, now: Instant) {
+        self.queues.poll(now);
+    }
+
+    fn read_until(&self) -> Instant {
+        self.queues.rounds.read_until()
     }
 
     fn next_event(&mut self) -> Option<SocketEvent> {

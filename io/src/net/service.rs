@@ -31,7 +31,8 @@ pub enum FrameLen {
 
 /// Handles the connections of one core. All methods are called from [`super::Net::poll`].
 pub trait FrameService<F: Framing> {
-    /// A connection was accepted. `local` identifies the listener.
+    /// A connection was accepted. `local` identifies the listener. On a port with TLS, this is called
+    /// when the key exchange starts or plaintext arrives.
     fn opened(&mut self, id: ConnectId, peer: SocketAddr, local: SocketAddr);
 
     /// The connection began with a PROXY protocol header, so its client is not local whatever its

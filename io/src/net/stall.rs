@@ -4,6 +4,9 @@
 //! A client that gave up during the stall has closed one connection and opened another. In the
 //! kernel's order, its publishers would disappear and return. A stall can begin at any instruction,
 //! so every close is deferred to the next turn, when the clock shows whether there was one.
+//!
+//! A core that runs but is behind with reading looks the same to its clients. Their timeouts are
+//! extended by its lag, and those that leave get the same grace period.
 
 use std::io::ErrorKind;
 
@@ -11,6 +14,51 @@ use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 
 use super::{ConnectionPhase, Framing, Net, SocketEndedBy, SocketKey};
+
+const STALL_THRESHOLD_NS: u64 = limits::STALL_THRESHOLD.as_nanos() as u64;
+const EXTENSION_NS_MAX: u64 = limits::INPUT_LAG_EXTENSION_MAX.as_nanos() as u64;
+
+/// How far a table has read its clients' input.
+#[derive(Debug, Default)]
+pub(super) struct ReadProgress {
+    /// `None` while the table sleeps, because any input would wake it.
+    read_until: Option<Instant>,
+    /// A client that closes before this time may have waited in vain for a health check.
+    excuses_closes_until: Instant,
+}
+
+impl ReadProgress {
+    #[inline]
+    pub(super) fn on_polled(&mut self, now: Instant, read_until: Instant) {
+        // The previous value also covers turns in which the core did not poll.
+        let previous = self.read_until.replace(read_until).unwrap_or(read_until);
+        if now.0.saturating_sub(previous.0) >= STALL_THRESHOLD_NS {
+            self.excuses_closes_until = now + limits::CATCH_UP_MAX;
+        }
+    }
+
+    #[inline]
+    pub(super) fn on_sleep(&mut self) {
+        self.read_until = None;
+    }
+
+    /// Input from before this time counts as read. It is never far behind, so that dead clients still time out.
+    #[inline]
+    pub(super) fn read_until(&self, now: Instant) -> Instant {
+        let earliest = Instant(now.0.saturating_sub(EXTENSION_NS_MAX));
+        self.read_until.unwrap_or(now).max(earliest)
+    }
+
+    pub(super) fn cause_of_close(&self, now: Instant, ended_by: SocketEndedBy) -> SocketEndedBy {
+        let is_behind = now.since(self.read_until(now)) >= limits::STALL_THRESHOLD;
+        match ended_by {
+            SocketEndedBy::Peer if is_behind || now < self.excuses_closes_until => {
+                SocketEndedBy::PeerDuringStall
+            }
+            other => other,
+        }
+    }
+}
 
 /// Closes of open connections that the kernel has reported and that are not handled yet.
 #[derive(Debug, Default)]

@@ -23,6 +23,7 @@ use super::{
 };
 use crate::buffer_budget::BufferKind;
 use crate::buffer_budget::tests::{OtherServer, on_executor};
+use crate::tls::{self, AlpnProtocol, PortTls, TlsCredentials, TlsFiles};
 
 /// The state of the scripted kernel.
 #[derive(Default)]
@@ -30,6 +31,8 @@ struct Kernel {
     events: VecDeque<SocketEvent>,
     /// How many of the next sockets it refuses to register.
     unwatched: usize,
+    polled_at: Instant,
+    input_lag: Duration,
     /// Whether it completes releases.
     releases: bool,
     /// The sends that it has not completed yet.
@@ -39,12 +42,18 @@ struct Kernel {
 struct Scripted(Rc<RefCell<Kernel>>);
 
 impl SocketTransport for Scripted {
-    fn poll(&mut self) {}
+    fn poll(&mut self, now: Instant) {
+        self.0.borrow_mut().polled_at = now;
+    }
+    fn read_until(&self) -> Instant {
+        let kernel = self.0.borrow();
+        kernel.polled_at - kernel.input_lag
+    }
     fn next_event(&mut self) -> Option<SocketEvent> {
         self.0.borrow_mut().events.pop_front()
     }
     fn bytes(&self, _: &Chunk) -> &[u8] {
-        &[0]
+        &[tls::FIRST_BYTE]
     }
     fn recycle(&mut self, _: Chunk) {}
     fn accept(&mut self, _: bool) {}
@@ -426,4 +435,121 @@ fn only_the_stalled_reader_makes_room_for_another_protocol() {
         );
         assert_eq!(table.service.closed, [slow]);
     });
+}
+
+#[test]
+fn the_idle_timeout_waits_for_unread_input_but_not_for_ever() {
+    let margin = Duration::from_secs(2);
+    for lag in [10, 1_000].map(Duration::from_secs) {
+        let extension = lag.min(limits::INPUT_LAG_EXTENSION_MAX);
+        let mut table = TestTable::new();
+        table.connects();
+        table.kernel.borrow_mut().input_lag = lag;
+
+        table.turn(limits::IDLE_CLOSE);
+        table.turn(extension.saturating_sub(margin));
+        assert_eq!(table.net.backlog().input_lag, extension);
+        assert_eq!(table.service.closed, []);
+        table.turn(2 * margin);
+
+        assert_eq!(table.service.closed[0].1, SocketEndedBy::Silent);
+    }
+}
+
+#[test]
+fn a_client_that_leaves_a_lagging_core_gets_a_grace_period() {
+    let mut table = TestTable::new();
+    let mut close_after = |seconds, lag_s| {
+        table.kernel.borrow_mut().input_lag = Duration::from_secs(lag_s);
+        for _ in 0..2 * seconds {
+            table.turn(Duration::from_millis(500));
+        }
+        table.ends(libc::ECONNRESET)
+    };
+
+    assert_eq!(close_after(5, 1), SocketEndedBy::Peer);
+    assert_eq!(close_after(5, 3), SocketEndedBy::PeerDuringStall);
+    assert_eq!(close_after(1, 0), SocketEndedBy::PeerDuringStall);
+    assert_eq!(close_after(5, 0), SocketEndedBy::Peer);
+}
+
+/// A table after the turn in which ten clients began a handshake.
+fn table_with_hellos() -> (TestTable, Vec<SocketKey>) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let signed =
+        rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
+    let files = TlsFiles {
+        certificate: folder.path().join("node.pem"),
+        key: folder.path().join("node.key"),
+        clients: None,
+        nodes: None,
+    };
+    std::fs::write(&files.certificate, signed.cert.pem()).expect("room");
+    std::fs::write(&files.key, signed.signing_key.serialize_pem()).expect("room");
+    let mut table = TestTable::new();
+    table.net.settings.tls = Some(PortTls {
+        credentials: TlsCredentials::read(files).expect("good files"),
+        protocol: AlpnProtocol::Bolt,
+        is_required: true,
+    });
+    for _ in 0..10 {
+        table.connects();
+    }
+    let keys = Vec::from_iter(table.net.slots.iter().map(|(key, _)| key));
+    let hello = |&key| {
+        SocketEvent::Received(
+            key,
+            Chunk {
+                buffer: 0,
+                len: 1,
+                skipped: 0,
+            },
+        )
+    };
+    table
+        .kernel
+        .borrow_mut()
+        .events
+        .extend(keys.iter().map(hello));
+    table.net.poll(table.now, &mut table.service);
+    (table, keys)
+}
+
+#[test]
+fn an_abandoned_handshake_gets_no_session_and_a_patient_client_is_served() {
+    let (mut table, keys) = table_with_hellos();
+    assert_eq!(table.net.handshakes().waiting_count(), 8);
+    assert!(!table.net.prepare_sleep(table.now, None));
+
+    let closes = keys[3..]
+        .iter()
+        .map(|&key| SocketEvent::ReceiveEnded(key, None));
+    table.kernel.borrow_mut().events.extend(closes);
+    table.turn(Duration::from_secs(5));
+
+    assert_eq!(
+        table.service.opened,
+        [0, 1, 2].map(|it| table.net.id(keys[it]))
+    );
+    assert_eq!(table.service.closed, []);
+    assert_eq!(
+        (table.net.traffic().tls_opened, table.net.connections()),
+        (3, 3)
+    );
+    assert_eq!(table.net.partial_bytes(), 3);
+    assert_eq!(table.net.handshakes().waiting_count(), 0);
+}
+
+#[test]
+fn a_stopping_table_starts_no_waiting_handshake() {
+    let (mut table, _) = table_with_hellos();
+
+    table.net.stop_accepting();
+    table.turn(Duration::ZERO);
+
+    assert_eq!(
+        (table.service.opened.len(), table.net.connections()),
+        (2, 2)
+    );
+    assert_eq!(table.net.traffic().refused_draining, 8);
 }

@@ -1,17 +1,10 @@
 //! The TLS layer between received bytes and frames. A client's first byte shows whether it uses
 //! TLS.
-//!
-//! A handshake is the most expensive thing that one client can request, so only a few run per turn.
-//! A burst of new clients queues up and does not delay pushes.
-
-use std::collections::VecDeque;
 
 use rollcall_core::limits;
 
-use super::transport::Chunk;
-use super::{
-    CloseReason, ConnectionPhase, Deadline, FrameService, Framing, Net, SocketEndedBy, SocketKey,
-};
+use super::handshakes::WaitingHello;
+use super::{CloseReason, Deadline, FrameService, Framing, Net, SocketEndedBy, SocketKey};
 use crate::log_limit::LogLimiter;
 use crate::tls::{self, TlsBuffers, TlsSession, TlsSessionError};
 
@@ -22,6 +15,8 @@ pub(crate) enum ConnectionTls {
     Undetected,
     /// Plaintext.
     Plain,
+    /// TLS, before admission control has let the key exchange start.
+    Waiting(Box<WaitingHello>),
     /// TLS.
     Tls(Box<TlsSession>),
 }
@@ -30,10 +25,15 @@ impl ConnectionTls {
     /// Whether application data can be sent.
     pub(crate) fn is_open(&self) -> bool {
         match self {
-            Self::Undetected => false,
+            Self::Undetected | Self::Waiting(_) => false,
             Self::Plain => true,
             Self::Tls(session) => session.is_open(),
         }
+    }
+
+    /// Whether the connection waits for its key exchange.
+    pub(crate) fn is_waiting(&self) -> bool {
+        matches!(self, Self::Waiting(_))
     }
 
     /// Whether TLS control records are waiting to be sent.
@@ -43,13 +43,14 @@ impl ConnectionTls {
 
     /// Whether a TLS handshake or record is incomplete.
     pub(crate) fn has_partial(&self) -> bool {
-        matches!(self, Self::Tls(session) if session.has_partial())
+        self.is_waiting() || matches!(self, Self::Tls(session) if session.has_partial())
     }
 
     /// The memory held by incomplete TLS records.
     pub(crate) fn partial_bytes(&self) -> usize {
         match self {
             Self::Tls(session) => session.partial_bytes(),
+            Self::Waiting(hello) => hello.bytes.capacity(),
             _ => 0,
         }
     }
@@ -65,9 +66,6 @@ impl ConnectionTls {
 /// A core's shared state for TLS connections.
 pub(super) struct CoreTlsState {
     pub(super) buffers: TlsBuffers,
-    /// Connections whose handshake waits for a later turn. Each connection is listed once.
-    waiting: VecDeque<SocketKey>,
-    handshakes_in_turn: usize,
     log_limiter: LogLimiter,
 }
 
@@ -75,58 +73,30 @@ impl Default for CoreTlsState {
     fn default() -> Self {
         Self {
             buffers: TlsBuffers::default(),
-            waiting: VecDeque::new(),
-            handshakes_in_turn: 0,
             log_limiter: LogLimiter::new(limits::TLS_ERROR_LOG_BURST, limits::TLS_ERROR_LOG_WINDOW),
         }
     }
 }
 
-impl CoreTlsState {
-    pub(super) fn has_waiting(&self) -> bool {
-        !self.waiting.is_empty()
-    }
-}
-
 impl<F: Framing> Net<F> {
-    /// Starts a turn with the deferred handshakes. Returns false if there were none.
-    pub(super) fn resume_handshakes<S: FrameService<F>>(&mut self, service: &mut S) -> bool {
-        self.tls.handshakes_in_turn = 0;
-        let had_some = self.tls.has_waiting();
-        while self.tls.handshakes_in_turn < limits::TLS_HANDSHAKES_PER_TURN
-            && let Some(key) = self.tls.waiting.pop_front()
-        {
-            let now = self.now;
-            let Some(connection) = self.slots.find(key) else {
-                continue;
-            };
-            connection.pauses.handshake_queued = false;
-            // The wait was not the client's fault, so restart its timers.
-            connection.restart_timers(now);
-            if connection.phase == ConnectionPhase::Open {
-                self.tls.handshakes_in_turn += 1;
-                self.process_input(key, None, service);
-            }
-            self.update_reading(key);
-        }
-        had_some
-    }
-
     /// Detects TLS from the first byte. Returns false if the connection was refused.
-    pub(super) fn detect_tls(&mut self, key: SocketKey, first: u8) -> bool {
+    pub(super) fn detect_tls<S: FrameService<F>>(
+        &mut self,
+        key: SocketKey,
+        first: u8,
+        service: &mut S,
+    ) -> bool {
         let Some(connection) = self.slots.find(key) else {
             return false;
         };
         let is_tls = first == tls::FIRST_BYTE;
         match &self.settings.tls {
-            Some(port) if is_tls => {
-                let Some(session) = port.new_session() else {
-                    self.abort(key, SocketEndedBy::Us(CloseReason::LocalError));
-                    return false;
+            Some(_) if is_tls => {
+                let hello = WaitingHello {
+                    bytes: Vec::new(),
+                    arrived_at: self.now,
                 };
-                connection.tls_mode = ConnectionTls::Tls(Box::new(session));
-                self.traffic.tls_opened += 1;
-                self.schedule(key, Deadline::Frame);
+                connection.tls_mode = ConnectionTls::Waiting(Box::new(hello));
             }
             Some(port) if port.is_required => {
                 let peer = connection.peer;
@@ -134,40 +104,16 @@ impl<F: Framing> Net<F> {
                 if let Some(suppressed) = self.tls.log_limiter.allow() {
                     tracing::warn!(target: "rollcall_io::net::speech", %peer, unsaid = suppressed, "connection refused: the client sent plaintext where TLS is required");
                 }
+                // The service counts the close.
+                self.announce(key, service);
                 self.abort(key, SocketEndedBy::Us(CloseReason::BadFrame));
                 return false;
             }
-            _ => connection.tls_mode = ConnectionTls::Plain,
+            _ => {
+                connection.tls_mode = ConnectionTls::Plain;
+                self.announce(key, service);
+            }
         }
-        true
-    }
-
-    /// Buffers handshake input for a later turn if this turn's handshake budget is spent. Returns
-    /// whether it did.
-    pub(super) fn defer_handshake(&mut self, key: SocketKey, chunk: &Chunk) -> bool {
-        let Some(connection) = self.slots.find(key) else {
-            return false;
-        };
-        let ConnectionTls::Tls(session) = &mut connection.tls_mode else {
-            return false;
-        };
-        if !session.is_handshaking() {
-            return false;
-        }
-        if self.tls.handshakes_in_turn < limits::TLS_HANDSHAKES_PER_TURN && !self.tls.has_waiting()
-        {
-            self.tls.handshakes_in_turn += 1;
-            return false;
-        }
-        let held = session.partial_bytes();
-        session.buffer(self.transport.bytes(chunk));
-        self.partial_bytes = self.partial_bytes + session.partial_bytes() - held;
-        if !std::mem::replace(&mut connection.pauses.handshake_queued, true) {
-            // Bounded by the connections: each is there once.
-            self.tls.waiting.push_back(key);
-            self.update_reading(key);
-        }
-        self.limit_partial_frames();
         true
     }
 

@@ -54,7 +54,10 @@ pub(crate) struct Chunk {
 /// The socket operations of a core. Requested operations start with [`SocketTransport::submit`].
 pub(crate) trait SocketTransport {
     /// Collects I/O results without blocking.
-    fn poll(&mut self);
+    fn poll(&mut self, now: Instant);
+    /// Input that arrived before about this time has been delivered, except that of sockets which do not
+    /// receive. Call it after the last event of a poll.
+    fn read_until(&self) -> Instant;
     /// The next collected event.
     fn next_event(&mut self) -> Option<SocketEvent>;
     /// The bytes of a chunk.

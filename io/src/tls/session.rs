@@ -106,9 +106,9 @@ impl TlsSession {
         self.partial.capacity()
     }
 
-    /// Buffers input without processing it.
-    pub(crate) fn buffer(&mut self, received: &[u8]) {
-        self.partial.extend_from_slice(received);
+    /// Gives a new session what its client has already sent, without processing it.
+    pub(crate) fn set_first_input(&mut self, received: Vec<u8>) {
+        self.partial = received;
     }
 
     /// Processes input. The plaintext is left in the shared buffers, even on an error.

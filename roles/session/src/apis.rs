@@ -188,6 +188,7 @@ impl ClientApis {
         if self.next_timeout().is_none_or(|at| now.monotonic < at) {
             return;
         }
+        self.nacos.report_input_lag(now.monotonic);
         self.gateway.update_at(now, Table::handle_timeout);
         if now.monotonic.since(self.swept_at.get()) >= limits::NACOS_IDLE_CHECK_INTERVAL / 2 {
             self.swept_at.set(now.monotonic);

@@ -154,6 +154,13 @@ impl Nacos {
         server.as_ref().map(GrpcServer::backlog).unwrap_or_default()
     }
 
+    /// Passes the input lag of the gRPC connections to the gateway, which probes them.
+    pub(crate) fn report_input_lag(&self, now: Instant) {
+        let lag = self.server.borrow().as_ref().map(|it| it.input_lag(now));
+        self.gateway
+            .update_untimed(|table| table.set_grpc_input_lag(lag.unwrap_or_default()));
+    }
+
     /// Writes the pending output of the gRPC connections.
     pub fn flush(&self) {
         if let Some(server) = &mut *self.server.borrow_mut() {

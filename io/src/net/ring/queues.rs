@@ -6,8 +6,10 @@ use std::os::fd::BorrowedFd;
 
 use io_uring::{cqueue, opcode, squeue};
 use rollcall_core::limits;
+use rollcall_core::machine::Instant;
 
 use super::operation::{RingOperation, user_data};
+use crate::net::input_lag::ReadRounds;
 use crate::net::transport::{SocketKey, TransportErrors};
 use crate::runtime::{Completion, Lane, RuntimeBackend, open_lane};
 
@@ -18,6 +20,11 @@ const FINISH_CALLS_MAX: usize = 1_000;
 pub(super) struct RingQueues {
     pub(super) lane: Lane,
     completions: VecDeque<Completion>,
+    /// How many more of them this turn may handle.
+    left_in_turn: usize,
+    /// How many of them belong to the current round and are left for later turns.
+    left_in_round: usize,
+    pub(super) rounds: ReadRounds,
     /// Operations the kernel has not finished.
     in_flight: usize,
     /// Operations that were abandoned without a completion.
@@ -41,6 +48,9 @@ impl RingQueues {
             dropped: lane.dropped(),
             lane,
             completions: VecDeque::new(),
+            left_in_turn: 0,
+            left_in_round: 0,
+            rounds: ReadRounds::default(),
             in_flight: 0,
             lost: 0,
             has_dropped: false,
@@ -63,11 +73,18 @@ impl RingQueues {
         self.push(entry.user_data(user_data(RingOperation::Cancel, key)));
     }
 
-    /// Collects completions, up to the limit per turn.
-    pub(super) fn poll(&mut self) {
+    /// Collects the completions.
+    pub(super) fn poll(&mut self, now: Instant) {
         self.lane.enter();
-        self.lane
-            .take(&mut self.completions, limits::COMPLETIONS_PER_TURN_MAX);
+        self.lane.take(&mut self.completions, usize::MAX);
+        self.left_in_turn = limits::COMPLETIONS_PER_TURN_MAX;
+        if self.rounds.on_poll(now) {
+            self.left_in_round = self.completions.len();
+        }
+        self.left_in_round = self.left_in_round.saturating_sub(self.left_in_turn);
+        if self.left_in_round == 0 {
+            self.rounds.end_round();
+        }
         let dropped = self.lane.dropped();
         let more = dropped.wrapping_sub(std::mem::replace(&mut self.dropped, dropped));
         self.errors.lost_completions += u64::from(more);
@@ -85,8 +102,9 @@ impl RingQueues {
         self.lost += operations;
     }
 
-    /// The next collected completion.
+    /// The next collected completion, up to the limit per turn.
     pub(super) fn next(&mut self) -> Option<Completion> {
+        self.left_in_turn = self.left_in_turn.checked_sub(1)?;
         let completion = self.completions.pop_front()?;
         self.in_flight = self
             .in_flight
@@ -101,6 +119,7 @@ impl RingQueues {
 
     /// Waits for the operations, which must all be cancelled. Returns false if the kernel may still access their memory.
     pub(super) fn finish(&mut self) -> bool {
+        self.left_in_turn = usize::MAX;
         // Cancelled operations end at once, so the limit is only a safeguard.
         for _ in 0..FINISH_CALLS_MAX {
             self.lane.enter();
