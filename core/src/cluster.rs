@@ -6,6 +6,7 @@ pub mod exchange;
 pub mod fence;
 pub mod handshakes;
 pub mod link;
+pub mod load;
 pub mod peer_message;
 pub mod replication;
 pub(crate) mod resend;

@@ -152,6 +152,11 @@ impl Data {
         self.state.retention.set_session_grace(grace);
     }
 
+    /// Lengthens all grace periods, including those that have begun.
+    pub(crate) fn set_grace_extension(&mut self, extension: Duration) {
+        self.state.retention.set_grace_extension(extension);
+    }
+
     /// Sets the session nodes that were lost without closing their connections.
     pub(crate) fn set_silent_sessions(&mut self, now: Now, silent: &[AbsentNode]) {
         self.state.retention.set_silent_sessions(now, silent);

@@ -20,6 +20,7 @@ mod stored;
 
 use std::sync::Arc;
 
+use crate::cluster::load::LoadSigns;
 use crate::cluster::peer_message::{PeerMessage, PeerPayload};
 use crate::cluster::slots::SlotTable;
 use crate::data::{self, Data};
@@ -315,6 +316,12 @@ impl<O: Observer> Engine<O> {
             .set_unreachable(self.now, nodes, &mut self.session_effects);
         self.stored().on_cluster_changed();
         self.settle();
+    }
+
+    /// Takes the signs of overload of all nodes. Grace periods last longer while clients may be unable to register.
+    pub fn set_cluster_load(&mut self, load: LoadSigns) {
+        self.session.set_grace_extension(load.grace_extension());
+        self.data.set_grace_extension(load.grace_extension());
     }
 
     /// Routes the shard's effects to the session and to the output.

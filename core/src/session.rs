@@ -24,6 +24,7 @@ mod service_side;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::admission::WorkProgress;
 use crate::cluster::link::PeerProtocols;
@@ -104,6 +105,11 @@ impl Session {
     pub fn set_incarnation(&mut self, incarnation: Incarnation) {
         self.context.identity.incarnation = incarnation.0;
         self.service_side.set_incarnation(incarnation.0);
+    }
+
+    /// Lengthens all grace periods, including those that have begun.
+    pub(crate) fn set_grace_extension(&mut self, extension: Duration) {
+        self.service_side.set_grace_extension(extension);
     }
 
     /// Records the protocol version of the link to a peer.

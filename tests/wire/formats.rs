@@ -13,6 +13,7 @@ use rollcall_core::cluster::exchange::{self, Denial, OwnerLimit, ToData, ToSessi
 use rollcall_core::cluster::link::{
     Advertised, DialTarget, Hello, LinkNotice, ProtocolRange, Roles,
 };
+use rollcall_core::cluster::load::LoadSigns;
 use rollcall_core::cluster::peer_message::{PeerMessage, PeerPayload};
 use rollcall_core::cluster::replication::ToReplica;
 use rollcall_core::cluster::slots::{self, NodeState, SlotCount};
@@ -265,7 +266,7 @@ fn added_in(protocol: u8) -> Json {
             let snapshot = snapshot(Some(ClusterCommand::Admin(upgrade)));
             json!({ "links": versions.listed(), "commands": commands(), "snapshot": snapshot })
         }
-        9 => json!({ "links": links() }),
+        9 => json!({ "links": links(), "load": Layouts::new().with::<LoadSigns>().listed() }),
         _ => panic!("list the types of protocol {protocol} here"),
     }
 }

@@ -468,8 +468,9 @@ impl<'a> Replicator<'a> {
         {
             return;
         }
-        let due = retention.cluster_graces.take_due_slots(now.monotonic);
-        if retention.cluster_graces.is_replayed_due(now.monotonic) {
+        let ended_through = retention.ended_through(now);
+        let due = retention.cluster_graces.take_due_slots(ended_through);
+        if retention.cluster_graces.is_replayed_due(ended_through) {
             let slots = self.cluster.complete_slots();
             let report = expiry::expire_replayed(&mut self.writer(), now, &slots);
             if matches!(report, DataReport::RestartGraceExtended { .. }) {

@@ -50,6 +50,8 @@ pub(super) struct Retention {
     expired_count: usize,
     /// An operator has paused the expiry of grace periods.
     is_paused: bool,
+    /// How long grace periods outlast their deadlines, because a node delays registrations.
+    grace_extension: Duration,
     /// Versions up to this one may have been pushed but lost in a crash.
     uncertain_through: DatumVersion,
     /// The next index in the scan that gives those lists new versions.
@@ -68,6 +70,7 @@ impl Default for Retention {
             awaited_count: 0,
             expired_count: 0,
             is_paused: false,
+            grace_extension: Duration::ZERO,
             uncertain_through: DatumVersion::new(0),
             renew_cursor: None,
         }
@@ -88,6 +91,15 @@ impl Retention {
 
     pub(super) fn set_paused(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
+    }
+
+    pub(super) fn set_grace_extension(&mut self, extension: Duration) {
+        self.grace_extension = extension;
+    }
+
+    /// The grace periods with a deadline up to this time have ended.
+    pub(super) fn ended_through(&self, now: Now) -> Instant {
+        now.monotonic - self.grace_extension
     }
 
     pub(super) fn awaited_count(&self) -> usize {
@@ -129,7 +141,7 @@ impl Retention {
             return withheld.deadline();
         }
         let grace = self.restart_grace.as_ref().filter(|_| !self.is_paused);
-        grace.and_then(RestartGrace::next_timeout)
+        Some(grace?.next_timeout()? + self.grace_extension)
     }
 
     /// Describes the missing publishers while the restart grace period is extended.
@@ -208,5 +220,6 @@ impl Retention {
     pub(super) fn cluster_timeout(&self) -> Option<Instant> {
         let next = self.cluster_graces.next_timeout();
         next.filter(|_| !self.is_paused)
+            .map(|at| at + self.grace_extension)
     }
 }

@@ -161,3 +161,29 @@ fn a_turn_full_of_responses_still_pushes() {
     let is_push = |effect: &ClientEffect| matches!(effect, ClientEffect::Push { .. });
     assert!(engine.output.clients.iter().any(is_push));
 }
+
+#[test]
+fn overload_extends_the_grace_period_of_a_closed_connection() {
+    let mut engine = engine();
+    engine.enqueue(opened());
+    engine.enqueue(publish(1));
+    engine.settle();
+    engine.enqueue(Event::Closed {
+        connect_id: CONNECTION,
+        closed_by: session::core_message::ClosedBy::Server,
+    });
+    engine.settle();
+    let mut later = engine.now();
+    later.monotonic = later.monotonic + 2 * limits::GRACE;
+    engine.set_time(later);
+
+    for (delays_registrations, publishers) in [(true, 1), (false, 0)] {
+        engine.set_cluster_load(LoadSigns {
+            delays_registrations,
+            ..LoadSigns::default()
+        });
+        while engine.handle_due() {}
+
+        assert_eq!(engine.data().stored_amount().publishers, publishers);
+    }
+}

@@ -59,7 +59,8 @@ pub const CONFIG_WRITERS_MAX: usize = NODES_MAX;
 pub const CONFIG_QUEUE_WRITES_MAX: usize = 8_192;
 /// Maximum size of those writes.
 pub const CONFIG_QUEUE_BYTES_MAX: usize = 64 << 20;
-/// A write that has waited this long for its batch is refused, because its client has given up.
+/// A write that has waited this long for its batch is refused. Admission control keeps the queue short,
+/// so only a slow link or a stalled commit causes such a wait.
 pub const CONFIG_QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of nodes that a refusal names.
 pub const CONFIG_REFUSAL_NODES_MAX: usize = 10;

@@ -115,6 +115,12 @@ pub const LOSS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum bytes of received peer messages that a core has not processed yet. Beyond it, no link is
 /// read.
 pub const PEER_INBOX_BYTES_MAX: usize = 16 << 20;
+/// Maximum bytes that a core reads from one data link before its other tasks run; as much as from all clients.
+pub const DATA_LINK_READ_BYTES_MAX: usize = 4 << 20;
+/// The same for other links, whose executors must keep answering heartbeats.
+pub const LINK_READ_BYTES_MAX: usize = 256 << 10;
+/// After a turn of this length, a core serves its data links before it reads its clients again.
+pub const PEER_TURN_AFTER: Duration = Duration::from_millis(20);
 /// Maximum number of received peer messages that a core has not processed yet.
 pub const PEER_INBOX_MESSAGES_MAX: usize = 64 << 10;
 /// Slot changes shorter than this are sent uncompressed.

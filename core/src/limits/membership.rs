@@ -106,3 +106,15 @@ pub const IMPORT_COMMANDS_IN_FLIGHT_MAX: usize = 64;
 /// How long a meta node that has left keeps answering the polls of nodes without the meta role. They
 /// may have no other meta node to learn of its departure from.
 pub const FOLLOWER_CATCH_UP: Duration = Duration::from_millis(250);
+/// A node reports a sign of overload for this long after it last saw it.
+pub const LOAD_SIGN_TTL: Duration = Duration::from_secs(5);
+/// The shortest time over which a thread's wait for a CPU is judged.
+pub const CPU_WAIT_PERIOD_MIN: Duration = Duration::from_millis(400);
+/// While a node is starved of CPU, every timeout that takes silence for a failure is this much longer.
+pub const LOAD_TIMEOUT_EXTENSION: Duration = Duration::from_secs(5);
+/// Meanwhile, a node that keeps applying commands may lag behind the leader for this long.
+pub const LOAD_TABLE_LAG_MAX: Duration = Duration::from_secs(60);
+/// While a node delays registrations, every grace period is this much longer.
+pub const LOAD_GRACE_EXTENSION: Duration = Duration::from_secs(600);
+/// That applies for this long after the last such report. The Python SDK retries only every 30 s.
+pub const LOAD_GRACE_RETRY_WAIT: Duration = Duration::from_secs(30);

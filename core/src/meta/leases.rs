@@ -7,7 +7,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::cluster::NodeRecord;
-use crate::limits::{ABSENT_NODES_MAX, LEASE_CHECK_DELAY_MAX, LEASE_RENEW_INTERVAL, LEASE_TTL};
+use crate::limits::{
+    ABSENT_NODES_MAX, LEASE_CHECK_DELAY_MAX, LEASE_RENEW_INTERVAL, LEASE_TTL,
+    LOAD_TIMEOUT_EXTENSION,
+};
 use crate::machine::Instant;
 use crate::model::names::NodeId;
 
@@ -19,6 +22,8 @@ pub struct NodeLeases {
     /// Each node's incarnation and last renewal.
     renewals: BTreeMap<NodeId, (u64, Instant)>,
     checked_at: Instant,
+    /// The leases that were renewed up to this time last longer.
+    extended_at: Option<Instant>,
     /// Incarnations whose address refuses connections. Tracked even while this node is not leader.
     suspected: BTreeMap<NodeId, u64>,
     /// When nodes were declared down, within the last lease period.
@@ -34,6 +39,11 @@ impl NodeLeases {
             *lease = (incarnation, now);
         }
         self.trust(node);
+    }
+
+    /// Lengthens each lease until its next renewal, because a node is starved of CPU.
+    pub(crate) fn extend(&mut self, now: Instant) {
+        self.extended_at = Some(now);
     }
 
     /// Marks a member's incarnation as down unless it renews, because nothing listens at its
@@ -105,7 +115,13 @@ impl NodeLeases {
             .saturating_sub(self.declared_down.len());
         let suspected = &self.suspected;
         let silent = self.renewals.iter().filter(|(id, (_, renewed_at))| {
-            now.since(*renewed_at) > LEASE_TTL || suspected.contains_key(id)
+            let is_extended = self.extended_at.is_some_and(|at| *renewed_at <= at);
+            let ttl = if is_extended {
+                LEASE_TTL + LOAD_TIMEOUT_EXTENSION
+            } else {
+                LEASE_TTL
+            };
+            now.since(*renewed_at) > ttl || suspected.contains_key(id)
         });
         let gone: Vec<_> = silent
             .map(|(&id, &(incarnation, _))| (id, incarnation))

@@ -31,6 +31,7 @@ use super::cluster::{ClusterApplied, ClusterCommand, ClusterRefusal, ClusterStat
 use super::cluster_settings::ConfiguredSettings;
 use super::consensus::{ConsensusEvent, Leadership, LogIndex, ProposalId};
 use super::{MetaState, drained};
+use crate::cluster::load::{LoadSigns, LoadWatch};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
 use crate::meta::MetaCommand;
@@ -93,6 +94,7 @@ pub struct Membership {
     slots: SlotDriver,
     saved: SavedData,
     health: Health,
+    load: LoadWatch,
     reporter: Reporter,
     evacuation: Evacuation,
     departures: Departures,
@@ -110,6 +112,7 @@ struct Turn<'a> {
     me: &'a NodeRecord,
     settings: ConfiguredSettings,
     log: &'a FollowedLog,
+    load: &'a LoadWatch,
     proposals: &'a mut Proposals,
     out: &'a mut Vec<Action>,
 }
@@ -162,6 +165,7 @@ impl Membership {
             slots: SlotDriver::new(options.meta_nodes),
             saved: SavedData::new(options.downtime),
             health: Health::new(me.weight),
+            load: LoadWatch::default(),
             reporter: Reporter::new(restored),
             evacuation: Evacuation::default(),
             departures: Departures::default(),
@@ -308,6 +312,28 @@ impl Membership {
         self.reporter.is_ready(node)
     }
 
+    /// A node's signs of overload, as far as they are known.
+    pub fn load_of(&self, node: NodeId) -> LoadSigns {
+        if node == self.me.id {
+            return self.load.own();
+        }
+        self.reporter.load_where(|other| other == node)
+    }
+
+    /// The signs of overload of all nodes together.
+    pub fn cluster_load(&self) -> LoadSigns {
+        self.load.cluster()
+    }
+
+    fn update_load(&mut self, now: Instant, out: &mut Vec<Action>) {
+        let others = self.reporter.load_where(|node| node != self.me.id);
+        if let Some(load) = self.load.update(now, others) {
+            self.log.set_timeout_extension(load.timeout_extension());
+            self.health.set_timeout_extension(load.timeout_extension());
+            out.push(Action::SetLoad(load));
+        }
+    }
+
     fn on_consensus(
         &mut self,
         time: SteadyTime,
@@ -317,7 +343,7 @@ impl Membership {
     ) {
         match event {
             ConsensusEvent::Committed(index, command) => {
-                if self.log.advance(source, index) {
+                if self.log.advance(time, source, index) {
                     self.on_committed(time, command, out);
                 }
             }
@@ -446,6 +472,7 @@ impl Machine for Membership {
                 self.reporter.set_stored(core, amount);
                 is_news = false;
             }
+            Event::CoreLoad(signs) => is_news = self.load.record(now.monotonic, signs),
             Event::Owner(report) => self.slots.add_report(report),
             Event::Status(status) => is_news = self.health.set_status(status),
             Event::Stop => self.lifecycle.begin_stop(),
@@ -475,6 +502,7 @@ impl Machine for Membership {
             self.tick_at = next_tick(now);
         }
         self.is_dirty = false;
+        self.update_load(now.monotonic, out);
         self.log.select_source(time, self.is_in_sync(), out);
         if self.has_slot_table() {
             self.log.check_currency(time, out);
@@ -488,6 +516,7 @@ impl Machine for Membership {
             me: &self.me,
             settings: self.settings,
             log: &self.log,
+            load: &self.load,
             proposals: &mut self.proposals,
             out,
         };

@@ -34,12 +34,14 @@ pub(super) async fn run(links: Links) {
         next_deadline = period;
         // A timeout must not expire merely because this executor was not running.
         let stall = now.monotonic.since(due);
+        // While a node is slow, the most recent part of a silence does not count.
+        let counted_until = now.monotonic - links.0.local.timeout_extension();
         for link in links.all() {
             link.liveness().excuse(stall, now.monotonic);
             apply_decisions(&link);
-            check_liveness(&link, now.monotonic);
+            check_liveness(&link, counted_until);
             link.check_backlog();
-            next_deadline = next_deadline.min(link.liveness().next_deadline(now.monotonic));
+            next_deadline = next_deadline.min(link.liveness().next_deadline(counted_until));
             if is_heartbeat_due {
                 link.send_heartbeat();
             }
@@ -58,13 +60,13 @@ pub(super) fn apply_decisions(link: &Rc<NodeLink>) {
     }
 }
 
-fn check_liveness(link: &NodeLink, now: Instant) {
-    let silence = link.liveness().silence(now);
-    if let Some(failure) = link.liveness().failure(now) {
+fn check_liveness(link: &NodeLink, counted_until: Instant) {
+    let silence = link.liveness().silence(counted_until);
+    if let Some(failure) = link.liveness().failure(counted_until) {
         link.end(failure);
     } else if silence >= SILENCE_MAX && link.is_bypassed() {
         link.end(LinkEnd::Silent(silence));
-    } else if link.liveness().is_overdue(now) {
-        cut::suspect(link, now);
+    } else if link.liveness().is_overdue(counted_until) {
+        cut::suspect(link, Clock::monotonic());
     }
 }

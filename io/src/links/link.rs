@@ -29,9 +29,6 @@ use crate::clock::Clock;
 use crate::executor::rt;
 use crate::peer_socket::PeerSocket;
 
-/// The reader yields to other tasks after this many bytes.
-const READ_PER_TURN_BYTES: usize = 256 << 10;
-
 type ReplySender = oneshot::Sender<Result<Vec<u8>, LinkRequestError>>;
 
 /// A link that is up, or has just ended.
@@ -66,6 +63,8 @@ pub(super) struct NodeLink {
     cluster_ids: ClusterIds,
     /// The largest frame that the peer may send.
     frame_bytes_max: usize,
+    /// The reader yields to other tasks after this many bytes.
+    read_bytes_max: usize,
     end: RefCell<Option<LinkEnd>>,
 }
 
@@ -152,6 +151,10 @@ impl NodeLink {
             frame_bytes_max: match links.purpose.data_core() {
                 Some(_) => limits::LINK_STREAM_FRAME_BYTES_MAX,
                 None => limits::LINK_FRAME_BYTES_MAX,
+            },
+            read_bytes_max: match links.purpose.data_core() {
+                Some(_) => limits::DATA_LINK_READ_BYTES_MAX,
+                None => limits::LINK_READ_BYTES_MAX,
             },
             encoder: RefCell::new(PeerEncoder::new(peer.protocol)),
             decoder: RefCell::new(PeerDecoder::new(peer.protocol)),
@@ -485,7 +488,7 @@ impl NodeLink {
                 }
                 Err(error) => return LinkEnd::Broken(error.to_string()),
             }
-            if turn_bytes >= READ_PER_TURN_BYTES {
+            if turn_bytes >= self.read_bytes_max {
                 turn_bytes = 0;
                 rt::yield_now().await;
             }

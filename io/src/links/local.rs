@@ -6,6 +6,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use rollcall_core::cluster::link::{
     DialTarget, Handshake, HandshakeError, Hello, LinkPurpose, LinkRefusal, LinkRefusalReason,
@@ -31,6 +32,7 @@ pub struct LinkEndpoint {
     inboxes: Mutex<BTreeMap<LinkPurpose, Arc<LinkInbox>>>,
     refusal_log: Mutex<KeyedLogLimiter<(IpAddr, LinkRefusalReason)>>,
     is_superseded: AtomicBool,
+    timeout_extension_ms: AtomicU64,
 }
 
 impl LinkEndpoint {
@@ -46,6 +48,7 @@ impl LinkEndpoint {
             inboxes: Mutex::default(),
             refusal_log: Mutex::default(),
             is_superseded: AtomicBool::default(),
+            timeout_extension_ms: AtomicU64::default(),
         })
     }
 
@@ -94,6 +97,18 @@ impl LinkEndpoint {
     /// rejoin.
     pub fn is_superseded(&self) -> bool {
         self.is_superseded.load(Ordering::Relaxed)
+    }
+
+    /// Lets peers be silent for this much longer, on all executors.
+    pub fn set_timeout_extension(&self, extension: Duration) {
+        let extension_ms = u64::try_from(extension.as_millis()).unwrap_or(u64::MAX);
+        self.timeout_extension_ms
+            .store(extension_ms, Ordering::Relaxed);
+    }
+
+    /// How much longer peers may be silent, because a node is starved of CPU.
+    pub fn timeout_extension(&self) -> Duration {
+        Duration::from_millis(self.timeout_extension_ms.load(Ordering::Relaxed))
     }
 
     /// The table of all links.

@@ -22,12 +22,14 @@ use rollcall_base::runtime::log;
 use rollcall_base::runtime::messages::{ToControl, ToCore};
 use rollcall_base::runtime::systemd;
 use rollcall_base::runtime::tls::NodeTls;
+use rollcall_core::cluster::load::LoadSigns;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::membership::{Event, Problem};
 use rollcall_core::meta::stop::{StopProgress, StopSequence, StopStage};
 use rollcall_core::query::Query;
 use rollcall_io::clock::Clock;
+use rollcall_io::cpu_wait::CpuWaitMeter;
 use rollcall_io::executor::{Wakeup, rt};
 use rollcall_io::signal::{Signals, StopRequest};
 
@@ -129,6 +131,7 @@ impl Control {
         rt::spawn(Rc::clone(self).sweep_config_history());
         let mut stop = None;
         let mut drained = 0;
+        let mut cpu_wait = CpuWaitMeter::of_this_thread();
         loop {
             drained += self.receive();
             self.cores.expire_requests();
@@ -146,6 +149,14 @@ impl Control {
                     self.enter(stop.stage());
                 }
             }
+            // Config writes can use up a CPU quota while the cores have little to do.
+            if cpu_wait.was_starved() == Some(true) {
+                self.on_load(LoadSigns {
+                    is_slow: true,
+                    ..LoadSigns::default()
+                });
+            }
+            self.update_load(now);
             self.check_health(now);
             self.feed_watchdog(now);
             let stage = stop
@@ -179,7 +190,9 @@ impl Control {
     fn receive(self: &Rc<Self>) -> u16 {
         let (mut drained, mut events, mut requests) = (0, Vec::new(), Vec::new());
         let (mut endings, mut links) = (Vec::new(), Vec::new());
+        let mut load = LoadSigns::default();
         self.cores.receive(|message| match message {
+            ToControl::Load(signs) => load = load.union(signs),
             ToControl::EndOverride(ending) => endings.push(ending),
             ToControl::LinkLogin(link) => links.push(link),
             ToControl::Drained => drained += 1,
@@ -200,6 +213,9 @@ impl Control {
             | ToControl::Done(ticket, _)
             | ToControl::ForwardedResponse(ticket, _) => self.cores.complete(ticket, message),
         });
+        if load.is_any() {
+            self.on_load(load);
+        }
         if let Some(member) = self.member.get() {
             events.into_iter().for_each(|event| member.handle(event));
         }
@@ -219,6 +235,23 @@ impl Control {
             });
         }
         drained
+    }
+
+    fn on_load(&self, signs: LoadSigns) {
+        self.core_health
+            .borrow_mut()
+            .on_load(Clock::monotonic(), signs);
+        if let Some(member) = self.member.get() {
+            member.handle(Event::CoreLoad(signs));
+        }
+    }
+
+    /// Expires old signs of overload. In a cluster, the membership machine sends the signs to the cores.
+    fn update_load(&self, now: Instant) {
+        let changed = self.core_health.borrow_mut().update_load(now);
+        if let Some(load) = changed.filter(|_| self.member.get().is_none()) {
+            self.cores.broadcast(|| ToCore::Load(load));
+        }
     }
 
     fn committer(&self) -> Commit {

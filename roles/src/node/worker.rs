@@ -19,6 +19,7 @@ use std::rc::Rc;
 
 use rollcall_base::data::history::HistoryStore;
 use rollcall_base::runtime::messages::{MeshMessage, ToControl};
+use rollcall_core::cluster::load::CoreLoadMeter;
 use rollcall_core::data::{self, journal::DiskFailure};
 use rollcall_core::engine::{ClientEffect, FederationEffect};
 use rollcall_core::gateway::leases::LeaseEvent;
@@ -29,6 +30,7 @@ use rollcall_core::session;
 use rollcall_core::session::core_message::CoreMessage;
 use rollcall_core::session::response::ClientResponse;
 use rollcall_io::clock::{Clock, CoreClock, Tick};
+use rollcall_io::cpu_wait::CpuWaitMeter;
 use rollcall_io::executor::Wakeup;
 use rollcall_io::file::{AsyncDirectory, DiskErrorKind};
 use rollcall_io::mesh::{Mesh, MeshAddress};
@@ -55,6 +57,8 @@ pub(crate) struct Worker {
     handler: ClientHandler,
     frontends: Frontends,
     admission: AdmissionDriver,
+    load_meter: CoreLoadMeter,
+    cpu_wait: CpuWaitMeter,
     transport: CoreTransport,
     /// The journal's directory, unless the journal is off.
     journal_files: Option<AsyncDirectory>,
@@ -123,6 +127,8 @@ impl Worker {
             handler,
             frontends,
             admission: AdmissionDriver::default(),
+            load_meter: CoreLoadMeter::default(),
+            cpu_wait: CpuWaitMeter::of_this_thread(),
             transport,
             journal_files,
             history: None,
@@ -187,6 +193,9 @@ impl Worker {
             if has_worked {
                 due_at = now;
                 wakeup.yield_turn(now).await;
+                if self.transport.links.is_some() {
+                    self.serve_peers_after_long_turn(&mut wakeup).await;
+                }
             } else {
                 let deadline = self.next_timeout();
                 due_at = deadline.unwrap_or(NEVER).max(now);

@@ -17,16 +17,17 @@ pub(in crate::data) fn expire_sessions(
     slot: Slot,
 ) {
     let state = &mut *writer.state;
+    let ended_through = state.retention.ended_through(now);
     let expired = state
         .retention
         .cluster_graces
-        .expired_in(now.monotonic, slot);
+        .expired_in(ended_through, slot);
     if expired.is_empty() {
         return;
     }
     let silent = &state.retention.cluster_graces.silent;
     let is_expired =
-        |holder| expired.contains(&GraceGroup::of(holder)) && !silent.awaits(now.monotonic, holder);
+        |holder| expired.contains(&GraceGroup::of(holder)) && !silent.awaits(ended_through, holder);
     for (service, register_id, removal) in state.datums.removals_in(slot, is_expired, false) {
         writer.remove(now, service, register_id, &removal, Cause::GraceExpired);
     }

@@ -190,6 +190,7 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
                 }
                 continue;
             }
+            let ended_through = retention.ended_through(now);
             let Some(grace) = &mut retention.restart_grace else {
                 return;
             };
@@ -197,7 +198,7 @@ impl<'a, T: Topology> RestartHandler<'a, T> {
                 return;
             }
             let (missing, awaited) = (retention.awaited_count, grace.replayed());
-            match grace.poll_end(now.monotonic, missing) {
+            match grace.poll_end(ended_through, missing) {
                 None => return,
                 Some(GraceStep::Extended) => {
                     out.push(Effect::Report(DataReport::RestartGraceExtended {

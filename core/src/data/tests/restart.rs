@@ -120,6 +120,21 @@ fn missing_publishers_stay_while_graces_are_paused() {
 }
 
 #[test]
+fn overload_extends_the_restart_grace_period_up_to_a_limit() {
+    let mut node = JournaledShard::new();
+    node.put("s", publisher("a", 1, 1, "here"));
+    node.settle();
+    let mut node = node.kill();
+
+    node.data.set_grace_extension(limits::LOAD_GRACE_EXTENSION);
+    node.advance(limits::LOAD_GRACE_EXTENSION);
+    assert_eq!(node.stored("s"), 1);
+    node.advance(limits::RESTART_GRACE);
+
+    assert_eq!(node.stored("s"), 0);
+}
+
+#[test]
 fn the_grace_is_extended_while_most_of_many_are_missing_and_ends_at_last() {
     let mut node = JournaledShard::new();
     for number in 0..20 {

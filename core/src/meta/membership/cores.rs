@@ -3,6 +3,8 @@
 //! A probe takes the same channel as slot tables and admin commands, so a reply also shows that the
 //! core has applied those.
 
+use std::time::Duration;
+
 use super::steady_clock::{SteadyClock, SteadyTime};
 use crate::limits;
 use crate::machine::Instant;
@@ -13,6 +15,7 @@ use crate::model::names::CoreId;
 pub struct CoreWatch {
     clock: SteadyClock,
     probed_at: Vec<Option<SteadyTime>>,
+    timeout: Duration,
 }
 
 impl CoreWatch {
@@ -21,7 +24,13 @@ impl CoreWatch {
         Self {
             clock: SteadyClock::default(),
             probed_at: vec![None; usize::from(cores)],
+            timeout: limits::CORE_STALL_TIMEOUT,
         }
+    }
+
+    /// Gives the cores this much more time to reply.
+    pub fn set_timeout_extension(&mut self, extension: Duration) {
+        self.timeout = limits::CORE_STALL_TIMEOUT + extension;
     }
 
     /// Returns the cores to probe: those that have answered their last probe. Call it at least once
@@ -47,7 +56,7 @@ impl CoreWatch {
     /// The first core whose reply is overdue.
     pub fn stalled(&mut self, now: Instant) -> Option<CoreId> {
         let time = self.clock.advance(now);
-        let is_overdue = |at: SteadyTime| time.since(at) >= limits::CORE_STALL_TIMEOUT;
+        let is_overdue = |at: SteadyTime| time.since(at) >= self.timeout;
         let mut cores = (0..).map(CoreId).zip(&self.probed_at);
         let stalled = cores.find(|(_, probed_at)| probed_at.is_some_and(is_overdue));
         stalled.map(|(core, _)| core)

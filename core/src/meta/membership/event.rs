@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::health::Problem;
 use super::report::{HealthReport, HealthSummary};
 use crate::cluster::link::PeerSilence;
+use crate::cluster::load::LoadSigns;
 use crate::cluster::slots::{OwnerReport, SlotTable, StoredAmount};
 use crate::meta::MetaCommand;
 use crate::meta::cluster::{ClusterCommand, ClusterParameters, ClusterRefusal, NodeRecord};
@@ -65,6 +66,8 @@ pub enum Event {
     },
     /// How much a core stored when it was probed.
     CoreStores(CoreId, StoredAmount),
+    /// The signs of overload that a core, or the control executor, has had since its last sample.
+    CoreLoad(LoadSigns),
     /// A slot owner on this node made progress.
     Owner(OwnerReport),
     /// The state of the rest of the process. It may be repeated.
@@ -143,6 +146,8 @@ pub enum Action {
     SetCutOff(bool),
     /// Tell the cores whether other nodes may have newer settings.
     SetBehind(bool),
+    /// Pass the signs of overload of all nodes to the cores, the links and Raft.
+    SetLoad(LoadSigns),
     /// Ask all clients to move to other nodes, spread over this time.
     MoveClients(Duration),
     /// Log something for the operator.

@@ -87,6 +87,8 @@ pub(super) struct Health {
     reprobe_at: Option<SteadyTime>,
     /// After an outage, links count as faulty only from this time, by which they have been redialed.
     faults_count_from: SteadyTime,
+    /// The part of a link's silence that a lack of CPU explains.
+    timeout_extension: Duration,
     without_leader: Streak,
     unready: Streak,
     importing: Streak,
@@ -107,6 +109,7 @@ impl Health {
             removed_for: None,
             reprobe_at: None,
             faults_count_from: SteadyTime::default(),
+            timeout_extension: Duration::ZERO,
             without_leader: Streak::default(),
             unready: Streak::default(),
             importing: Streak::default(),
@@ -152,11 +155,14 @@ impl Health {
             .is_working(time, node, limits::LINK_SUSPECT_AFTER)
     }
 
-    /// The peers that have been silent for at least this long, not counting an outage.
+    /// The peers that have been silent for at least this long, not counting an outage or a lack of CPU.
     pub(super) fn faulty_peers(&self, time: SteadyTime, at_least: Duration) -> Vec<SilentPeer> {
         let mut peers = self.links.silent(time, at_least);
         peers.retain_mut(|peer| {
-            peer.silent_for = peer.silent_for.min(time.since(self.faults_count_from));
+            peer.silent_for = peer
+                .silent_for
+                .saturating_sub(self.timeout_extension)
+                .min(time.since(self.faults_count_from));
             peer.silent_for >= at_least
         });
         peers
@@ -180,6 +186,11 @@ impl Health {
             self.problem,
             Some(Problem::CoreStalled(_) | Problem::Lagging)
         )
+    }
+
+    pub(super) fn set_timeout_extension(&mut self, extension: Duration) {
+        self.timeout_extension = extension;
+        self.cores.set_timeout_extension(extension);
     }
 
     pub(super) fn set_awaits_replicas(&mut self, awaits_replicas: bool) {
@@ -329,7 +340,7 @@ impl Health {
         if self.is_isolated {
             return Some(Problem::Isolated);
         }
-        if turn.has_leader() && turn.log.lag(time) >= limits::TABLE_LAG_MAX {
+        if turn.has_leader() && turn.log.is_outdated(time) {
             return Some(Problem::Lagging);
         }
         if let Some(peers) = &self.removed_for {

@@ -114,6 +114,9 @@ impl Leader {
     fn remove_failed_nodes(&mut self, turn: &mut Turn<'_>, term: u64, health: &Health) {
         let (state, me) = (turn.state(), turn.me);
         let others = state.nodes().filter(|node| node.id != me.id);
+        if turn.load.cluster().is_slow {
+            self.leases.extend(turn.now);
+        }
         let expired = self.leases.expired(turn.now, term, others).into_iter();
         let mut failed: Vec<_> = expired.filter_map(|(id, _)| state.node(id)).collect();
         for &node in &failed {
@@ -225,7 +228,13 @@ impl Leader {
                 unhealthy.insert(id, node);
             }
         }
+        // An old report counts too, because a slow node's next one may be late.
+        let loads = turn
+            .state()
+            .nodes()
+            .filter_map(|node| Some((node.id, self.board.of(node)?.load)));
         HealthSummary {
+            loads: loads.filter(|(_, load)| load.is_any()).collect(),
             index: turn.log.last_command(),
             unhealthy: unhealthy.into_values().collect(),
             founder: self.founder(turn),

@@ -32,6 +32,10 @@ pub(super) struct FollowedLog {
     may_be_behind: bool,
     /// When this node last had no leader.
     leaderless_at: SteadyTime,
+    /// When it last applied a command.
+    advanced_at: SteadyTime,
+    /// Zero unless a node is starved of CPU.
+    timeout_extension: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,6 +77,8 @@ impl FollowedLog {
             leader_progress: None,
             may_be_behind: false,
             leaderless_at: SteadyTime::default(),
+            advanced_at: SteadyTime::default(),
+            timeout_extension: Duration::ZERO,
         }
     }
 
@@ -88,16 +94,21 @@ impl FollowedLog {
         self.last_command
     }
 
+    pub(super) fn set_timeout_extension(&mut self, extension: Duration) {
+        self.timeout_extension = extension;
+    }
+
     pub(super) fn set_runs_raft(&mut self, runs_raft: bool) {
         self.raft = runs_raft.then(|| self.raft.unwrap_or_default());
     }
 
     /// Moves on to a command's index. Returns `false` if the other source has delivered it already.
-    pub(super) fn advance(&mut self, source: Source, index: LogIndex) -> bool {
+    pub(super) fn advance(&mut self, time: SteadyTime, source: Source, index: LogIndex) -> bool {
         self.record_progress(source, index);
         let is_new = index > self.last_index;
         if is_new {
             (self.last_index, self.last_command) = (index, index);
+            self.advanced_at = time;
         }
         is_new
     }
@@ -206,6 +217,20 @@ impl FollowedLog {
         pending.map_or(Duration::ZERO, |it| time.since(it.target_at))
     }
 
+    /// Whether this node lags too far to serve. Commits wait only for a majority, so a slow node can fall
+    /// behind without any fault.
+    pub(super) fn is_outdated(&self, time: SteadyTime) -> bool {
+        let timeout = limits::TABLE_LAG_MAX + self.timeout_extension;
+        let is_only_slow =
+            !self.timeout_extension.is_zero() && time.since(self.advanced_at) < timeout;
+        let lag_max = if is_only_slow {
+            limits::LOAD_TABLE_LAG_MAX
+        } else {
+            timeout
+        };
+        self.lag(time) >= lag_max
+    }
+
     pub(super) fn may_be_behind(&self) -> bool {
         self.may_be_behind
     }
@@ -271,9 +296,11 @@ impl FollowedLog {
         };
         // A frozen member may still name a leader that has been replaced.
         let is_silent = |it: LeaderProgress| {
-            it.leader == leader && time.since(it.heard_at) >= limits::LEADER_SILENCE_MAX
+            it.leader == leader
+                && time.since(it.heard_at) >= limits::LEADER_SILENCE_MAX + self.timeout_extension
         };
-        self.lag(time) >= limits::RAFT_LAG_MAX || self.leader_progress.is_some_and(is_silent)
+        self.lag(time) >= limits::RAFT_LAG_MAX + self.timeout_extension
+            || self.leader_progress.is_some_and(is_silent)
     }
 
     fn has_caught_up(&self, time: SteadyTime, raft: RaftProgress, polling: Polling) -> bool {

@@ -12,6 +12,7 @@ use super::event::Action;
 use super::health::{Health, Problem};
 use super::steady_clock::{SteadyTime, Streak};
 use crate::cluster::link::Roles;
+use crate::cluster::load::LoadSigns;
 use crate::cluster::slots::StoredAmount;
 use crate::limits;
 use crate::meta::cluster::NodeRecord;
@@ -44,6 +45,9 @@ pub struct HealthReport {
     /// What the planner needs to know. Link protocol 6 sends this after the report.
     #[serde(skip)]
     pub condition: Option<NodeCondition>,
+    /// Its signs of overload. Link protocol 9 sends them after the condition.
+    #[serde(skip)]
+    pub load: LoadSigns,
 }
 
 impl HealthReport {
@@ -52,6 +56,7 @@ impl HealthReport {
         let is_linked = |report: &Self| report.condition.map(|it| it.is_linked);
         self.is_ready == other.is_ready
             && self.reasons == other.reasons
+            && self.load == other.load
             && is_linked(self) == is_linked(other)
     }
 }
@@ -76,6 +81,9 @@ pub struct HealthSummary {
     pub unhealthy: Vec<UnhealthyNode>,
     /// The data node that must join first, while the cluster has no slot table.
     pub founder: Option<NodeId>,
+    /// The members with signs of overload. Link protocol 9 sends them after the summary.
+    #[serde(skip)]
+    pub loads: Vec<(NodeId, LoadSigns)>,
 }
 
 /// A node that is unready, degraded or lost.
@@ -163,12 +171,23 @@ impl Reporter {
         !unhealthy.any(|it| it.id == node && !it.is_ready)
     }
 
-    /// Returns whether the summary names another founder.
+    /// The signs of overload of the selected nodes together.
+    pub(super) fn load_where(&self, is_selected: impl Fn(NodeId) -> bool) -> LoadSigns {
+        let selected = self
+            .summary
+            .loads
+            .iter()
+            .filter(|(node, _)| is_selected(*node));
+        selected.fold(LoadSigns::default(), |all, (_, load)| all.union(*load))
+    }
+
+    /// Returns whether the summary has another founder or other loads.
     pub(super) fn on_summary(&mut self, time: SteadyTime, summary: HealthSummary) -> bool {
         self.received_at = time;
         // A leader that sends summaries names a founder in the end.
         self.without_founder = Streak::default();
-        std::mem::replace(&mut self.summary, summary).founder != self.summary.founder
+        let previous = std::mem::replace(&mut self.summary, summary);
+        previous.founder != self.summary.founder || previous.loads != self.summary.loads
     }
 
     /// Whether this node may propose to join. The first data node to join owns all slots, and the
@@ -189,7 +208,8 @@ impl Reporter {
 
     /// Sends a report on every tick, and at once when the verdict changes. Returns the report.
     pub(super) fn advance(&mut self, turn: &mut Turn<'_>, health: &Health) -> HealthReport {
-        if turn.time.since(self.received_at) >= limits::HEALTH_SUMMARY_TTL {
+        let ttl = limits::HEALTH_SUMMARY_TTL + turn.load.cluster().timeout_extension();
+        if turn.time.since(self.received_at) >= ttl {
             self.summary = HealthSummary::default();
         }
         let report = self.describe(turn, health);
@@ -229,6 +249,7 @@ impl Reporter {
             },
             settings: turn.settings,
             restored_publishers: self.restored_publishers,
+            load: turn.load.own(),
             condition: Some(NodeCondition {
                 stored: self.stored(),
                 is_linked: health.is_linked(turn.time),

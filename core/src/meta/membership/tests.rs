@@ -5,6 +5,7 @@ mod cluster;
 mod founding;
 mod import;
 mod last_owner;
+mod overload;
 mod partitions;
 mod rollout;
 mod saved;

@@ -156,6 +156,10 @@ impl SessionRegistrations {
         self.ledger.services_within(hashes)
     }
 
+    pub(super) fn set_grace_extension(&mut self, extension: Duration) {
+        self.graces.set_extension(extension);
+    }
+
     /// The number of publishers in a grace period.
     pub(super) fn in_grace(&self) -> usize {
         let closed = self.graces.running();

@@ -1,6 +1,8 @@
 //! The state of the service side, which it lends to a [`ServiceHandler`] for each event.
 
 use crate::auth::AccessKey;
+use std::time::Duration;
+
 use crate::cluster::peer_message::RetainedPuts;
 use crate::machine::{Instant, Now};
 use crate::meta::{overrides, time_scale};
@@ -100,6 +102,10 @@ impl ServiceSide {
 
     pub(in crate::session) fn set_incarnation(&mut self, incarnation: u64) {
         self.registrations.set_incarnation(incarnation);
+    }
+
+    pub(in crate::session) fn set_grace_extension(&mut self, extension: Duration) {
+        self.registrations.set_grace_extension(extension);
     }
 
     pub(in crate::session) fn retained_puts(&self) -> Option<&RetainedPuts> {

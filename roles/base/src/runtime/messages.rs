@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rollcall_core::cluster::link::PeerSilence;
+use rollcall_core::cluster::load::LoadSigns;
 use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::cluster::slots::{SlotTable, StoredAmount};
 use rollcall_core::data::OwnerReport;
@@ -140,6 +141,8 @@ pub enum ToCore {
     CutOff(bool),
     /// Whether other nodes may have newer settings.
     Behind(bool),
+    /// The signs of overload of all nodes together.
+    Load(LoadSigns),
     /// Reply with [`ToControl::Probed`].
     Probe,
     /// The response to the core's request with this number; `None` if it failed.
@@ -300,6 +303,8 @@ pub enum ToControl {
     Health(CoreId, Option<String>),
     /// The core makes progress. These are its data links that are up, and what it stores.
     Probed(CoreId, Vec<PeerSilence>, StoredAmount),
+    /// The signs of overload that a core has had since its last probe.
+    Load(LoadSigns),
     /// A slot owner's progress report.
     Owner(OwnerReport),
     /// A request on behalf of a client, with the number that identifies its response.

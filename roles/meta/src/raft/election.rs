@@ -14,6 +14,7 @@ use std::time::Duration;
 use openraft::error::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, ServerState};
+use rollcall_core::model::names::NodeId;
 
 use super::network::{RaftPeers, RaftRequest, RaftResponse, send_request};
 use super::node::RaftNode;
@@ -46,7 +47,10 @@ impl<P: RaftPeers> RaftNode<P> {
                 // Act as if a heartbeat had arrived, since one may be waiting unread. On a host
                 // where every timer is late, this applies only once.
                 not_before += node.timings.election_timeout;
-            } else if !node.has_pre_voted() && node.should_campaign() && node.wins_pre_vote().await
+            } else if !node.awaits_leader()
+                && !node.has_pre_voted()
+                && node.should_campaign()
+                && node.wins_pre_vote().await
             {
                 node.campaign().await;
                 not_before = Instant::now();
@@ -138,8 +142,18 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// Whether a leader has contacted this node within the election timeout.
-    pub(super) fn has_leader_contact(&self) -> bool {
+    fn has_leader_contact(&self) -> bool {
         self.leader_contact_at.get().elapsed() < self.timings.election_timeout
+    }
+
+    /// Whether the leader is in contact, or may only be slow. This node then starts no election, but still
+    /// votes in one, so that a slow leader can hand over.
+    pub(super) fn awaits_leader(&self) -> bool {
+        let leader = NodeId(self.leader_vote.get().leader_id.node_id);
+        let timeout = self.timings.election_timeout + self.peers.timeout_extension();
+        self.has_leader_contact()
+            || self.leader_contact_at.get().elapsed() < timeout
+                && !self.peers.is_disconnected(leader)
     }
 
     /// Whether there is no leader, and none is being elected, as far as this node knows.

@@ -389,6 +389,14 @@ impl RaftPeers for LinkPeers {
         }
     }
 
+    fn timeout_extension(&self) -> Duration {
+        self.local.timeout_extension()
+    }
+
+    fn is_disconnected(&self, node: NodeId) -> bool {
+        !self.links.is_up(node)
+    }
+
     fn name_of(&self, node: NodeId) -> Option<String> {
         let linked = self.local.link_table().links().into_iter();
         let mut known = linked

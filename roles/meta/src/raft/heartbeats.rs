@@ -138,9 +138,16 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     /// Whether a majority has acknowledged this node as its leader within the lease.
+    ///
+    /// The followers have not promised to honor its extension. That is safe, because neither a commit nor a
+    /// read barrier relies on the lease.
     pub(super) fn has_lease(&self) -> bool {
         let age = self.quorum_acknowledgement_age();
-        age.is_some_and(|age| age < self.timings.leader_lease())
+        let mut lease = self.timings.leader_lease();
+        if !self.is_stepping_down.get() {
+            lease += self.peers.timeout_extension();
+        }
+        age.is_some_and(|age| age < lease)
     }
 
     /// On a leader, the time since it sent the latest appends that a majority has acknowledged.
@@ -180,6 +187,6 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 
     fn is_disk_stalled(&self) -> bool {
-        self.disk.stalled_for() >= self.timings.write_timeout
+        self.disk.stalled_for() >= self.timings.write_timeout + self.peers.timeout_extension()
     }
 }

@@ -154,7 +154,8 @@ impl<P: RaftPeers, S: RaftStorage> RaftMember<P, S> {
                 break cause;
             }
             let stalled_for = node.disk.stalled_for();
-            let is_frozen = stalled_for >= node.timings.frozen_after();
+            let is_frozen =
+                stalled_for >= node.timings.frozen_after() + node.peers.timeout_extension();
             // One check proves nothing, because the whole process may have been paused.
             if is_frozen && was_frozen {
                 break node.disk.frozen_error().to_string();

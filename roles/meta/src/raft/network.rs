@@ -56,6 +56,16 @@ pub trait RaftPeers: 'static {
     /// The node at a configured address, if it is reachable. It may be this node.
     fn node_at(&self, address: &str) -> Option<NodeId>;
 
+    /// How much longer nodes and disks may take to respond, because a node is starved of CPU.
+    fn timeout_extension(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Whether the connections to a node are known to be closed, as they are when its process has exited.
+    fn is_disconnected(&self, _node: NodeId) -> bool {
+        false
+    }
+
     /// The name of a node for log messages, if it is known. It may be this node.
     fn name_of(&self, _node: NodeId) -> Option<String> {
         None
@@ -189,7 +199,7 @@ pub(crate) async fn send_request<P: RaftPeers>(
             peers.call(NodeId(to), encoded).await
         }
     };
-    let answer = Runtime::timeout(timeout, answer).await;
+    let answer = Runtime::timeout(timeout + peers.timeout_extension(), answer).await;
     let bytes = answer.map_err(|_| Unreachable)??;
     // An invalid response counts as no response.
     decode_reply(request, variant, &bytes).ok_or(Unreachable)

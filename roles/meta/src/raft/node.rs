@@ -449,7 +449,7 @@ impl<P: RaftPeers> RaftNode<P> {
                 metrics.current_leader
             };
             return leader
-                .filter(|leader| *leader != self.me && self.has_leader_contact())
+                .filter(|leader| *leader != self.me && self.awaits_leader())
                 .map_or(Leadership::NoLeader, |leader| {
                     Leadership::Follower(NodeId(leader))
                 });

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_core::cluster::load::{LoadSigns, LoadWatch};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::membership::{CoreWatch, Problem};
 use rollcall_core::model::names::CoreId;
@@ -9,6 +10,7 @@ use rollcall_core::model::names::CoreId;
 /// The health of the cores. In a cluster, the membership machine probes them instead.
 pub(super) struct CoreHealth {
     watch: CoreWatch,
+    load: LoadWatch,
     /// Why a standalone node cannot serve.
     problem: Option<Problem>,
     /// The reason for each degraded core.
@@ -19,6 +21,7 @@ impl CoreHealth {
     pub(super) fn new(cores: u16) -> Self {
         Self {
             watch: CoreWatch::new(cores),
+            load: LoadWatch::default(),
             problem: None,
             degraded: BTreeMap::new(),
         }
@@ -40,6 +43,22 @@ impl CoreHealth {
         // Several cores may report the same reason.
         reasons.dedup();
         reasons
+    }
+
+    /// This node's signs of overload.
+    pub(super) fn load(&self) -> LoadSigns {
+        self.load.own()
+    }
+
+    pub(super) fn on_load(&mut self, now: Instant, signs: LoadSigns) {
+        self.load.record(now, signs);
+    }
+
+    /// Returns the signs that the cores of a standalone node must receive, if those have changed.
+    pub(super) fn update_load(&mut self, now: Instant) -> Option<LoadSigns> {
+        let load = self.load.update(now, LoadSigns::default())?;
+        self.watch.set_timeout_extension(load.timeout_extension());
+        Some(load)
     }
 
     /// Returns the cores to probe.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rollcall_base::runtime::messages::{ClusterTopology, ToCore};
 use rollcall_core::cluster::link::LinkTopic;
 use rollcall_core::cluster::slots::SlotTable;
-use rollcall_core::meta::membership::{Action, Event, HealthReport};
+use rollcall_core::meta::membership::{Action, Event, HealthReport, HealthSummary};
 use rollcall_core::meta::{MetaCommand, drained};
 use rollcall_core::model::names::NodeId;
 use rollcall_io::executor::rt;
@@ -27,6 +27,12 @@ const HEALTH_PROTOCOL: u8 = 2;
 pub(super) const HEALTH_REPORT_WITH_CONDITION: LinkTopic = LinkTopic(8);
 /// The link protocol that has that topic.
 const CONDITION_PROTOCOL: u8 = 6;
+/// A `HealthReport` and then its `condition` and `load` fields. It replaces [`HEALTH_REPORT_WITH_CONDITION`].
+pub(super) const HEALTH_REPORT_WITH_LOAD: LinkTopic = LinkTopic(9);
+/// A `HealthSummary` and then its `loads` field. It replaces [`HEALTH_SUMMARY`].
+pub(super) const HEALTH_SUMMARY_WITH_LOADS: LinkTopic = LinkTopic(10);
+/// The link protocol that has those topics.
+const LOAD_PROTOCOL: u8 = 9;
 
 impl ClusterMember {
     pub(super) fn perform(self: &Rc<Self>, action: Action) {
@@ -71,9 +77,7 @@ impl ClusterMember {
             }
             Action::RenewLease(leader) => self.renew_lease(leader),
             Action::SendReport(leader, report) => self.send_report(leader, &report),
-            Action::SendSummary(nodes, summary) => {
-                self.send_health(&nodes, HEALTH_SUMMARY, &encode(&summary))
-            }
+            Action::SendSummary(nodes, summary) => self.send_summary(nodes, &summary),
             Action::ProbeCore(core) => self.node.send(core, ToCore::Probe),
             Action::ProbePorts(node) => rt::spawn(Rc::clone(self).probe_ports(node)),
             Action::SetUnreachable(nodes) => {
@@ -81,6 +85,10 @@ impl ClusterMember {
             }
             Action::SetCutOff(is_cut_off) => self.node.broadcast(|| ToCore::CutOff(is_cut_off)),
             Action::SetBehind(is_behind) => self.node.broadcast(|| ToCore::Behind(is_behind)),
+            Action::SetLoad(load) => {
+                self.local.set_timeout_extension(load.timeout_extension());
+                self.node.broadcast(|| ToCore::Load(load));
+            }
             Action::MoveClients(duration) => {
                 notices::log_evacuation();
                 self.node.broadcast(|| ToCore::Evacuate(duration));
@@ -148,12 +156,23 @@ impl ClusterMember {
     }
 
     fn send_report(&self, leader: NodeId, report: &HealthReport) {
-        if self.links.protocol(leader) >= Some(CONDITION_PROTOCOL) {
+        if self.links.protocol(leader) >= Some(LOAD_PROTOCOL) {
+            let body = encode(&(report, report.condition, report.load));
+            self.send_health(&[leader], HEALTH_REPORT_WITH_LOAD, &body);
+        } else if self.links.protocol(leader) >= Some(CONDITION_PROTOCOL) {
             let body = encode(&(report, report.condition));
             self.send_health(&[leader], HEALTH_REPORT_WITH_CONDITION, &body);
         } else {
             self.send_health(&[leader], HEALTH_REPORT, &encode(report));
         }
+    }
+
+    fn send_summary(&self, nodes: Vec<NodeId>, summary: &HealthSummary) {
+        let is_current = |node: &NodeId| self.links.protocol(*node) >= Some(LOAD_PROTOCOL);
+        let (current, older): (Vec<_>, Vec<_>) = nodes.into_iter().partition(is_current);
+        let with_loads = encode(&(summary, &summary.loads));
+        self.send_health(&current, HEALTH_SUMMARY_WITH_LOADS, &with_loads);
+        self.send_health(&older, HEALTH_SUMMARY, &encode(summary));
     }
 
     fn send_health(&self, nodes: &[NodeId], topic: LinkTopic, body: &[u8]) {

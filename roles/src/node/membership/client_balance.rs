@@ -149,10 +149,13 @@ impl ClusterMember {
     }
 
     /// The ready session nodes of this zone with their counts. Empty unless all counts are known and
-    /// current.
+    /// current. Also empty while a node is overloaded, because a moved client might fail to register.
     fn census(&self) -> SessionLoads {
         let machine = self.machine();
-        if machine.problem().is_some() || machine.leader().is_none() {
+        if machine.problem().is_some()
+            || machine.leader().is_none()
+            || machine.cluster_load().is_any()
+        {
             return SessionLoads::default();
         }
         let (state, me) = (machine.state(), machine.me());

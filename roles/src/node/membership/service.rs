@@ -4,11 +4,14 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 
 use rollcall_core::cluster::link::{LinkTopic, Peer};
-use rollcall_core::meta::membership::{Event, HealthReport};
+use rollcall_core::meta::membership::{Event, HealthReport, HealthSummary};
 use rollcall_io::links::{LinkService, ReplyFuture};
 use rollcall_meta::database::{decode, encode};
 
-use super::actions::{HEALTH_REPORT, HEALTH_REPORT_WITH_CONDITION, HEALTH_SUMMARY};
+use super::actions::{
+    HEALTH_REPORT, HEALTH_REPORT_WITH_CONDITION, HEALTH_REPORT_WITH_LOAD, HEALTH_SUMMARY,
+    HEALTH_SUMMARY_WITH_LOADS,
+};
 use super::member::ClusterMember;
 use super::messages::{FOLLOW, NODE_REQUEST, PROPOSE, RENEW, TRANSFER};
 
@@ -60,6 +63,18 @@ impl LinkService for MembershipService {
                     },
                 )
             }),
+            HEALTH_REPORT_WITH_LOAD => decode(&body).map(|(report, condition, load)| {
+                Event::Report(
+                    node,
+                    HealthReport {
+                        condition,
+                        load,
+                        ..report
+                    },
+                )
+            }),
+            HEALTH_SUMMARY_WITH_LOADS => decode(&body)
+                .map(|(summary, loads)| Event::Summary(node, HealthSummary { loads, ..summary })),
             HEALTH_SUMMARY => decode(&body).map(|summary| Event::Summary(node, summary)),
             _ => None,
         };

@@ -63,6 +63,7 @@ impl Worker {
             }
             ToCore::CutOff(is_cut_off) => self.frontends.apis.gateway.set_cut_off(is_cut_off),
             ToCore::Behind(is_behind) => self.frontends.apis.gateway.set_behind(is_behind),
+            ToCore::Load(load) => self.on_cluster_load(load),
             ToCore::Probe => self.on_probe(),
             ToCore::Response(number, answer) => self
                 .frontends

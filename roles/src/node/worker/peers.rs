@@ -6,13 +6,16 @@
 use std::sync::Arc;
 
 use rollcall_base::runtime::messages::{ClusterTopology, MeshMessage, ToControl};
+use rollcall_core::cluster::link::PeerSilence;
+use rollcall_core::cluster::load::LoadSigns;
 use rollcall_core::cluster::slots::Slot;
 use rollcall_core::gateway::homes::HomeCandidate;
 use rollcall_core::gateway::leases::LeaseEvent;
 use rollcall_core::limits;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
 use rollcall_core::support::budget::MemoryCharge;
-use rollcall_io::executor::WakeHandle;
+use rollcall_io::clock::CoreClock;
+use rollcall_io::executor::{WakeHandle, Wakeup};
 use rollcall_io::links::{LinkEndpoint, PeerArrival, PeerMessenger};
 use rollcall_io::mesh::MeshAddress;
 
@@ -101,11 +104,58 @@ impl Worker {
             silences = channels.silences();
             links.charge.set(channels.memory_bytes());
         }
+        // The heartbeats of a busy peer are late, but its messages keep arriving on its own link.
+        let is_silent = |link: &PeerSilence| link.silent_for > limits::ADMISSION_PEER_SILENCE;
+        let links_of = |node: NodeId| silences.iter().filter(move |link| link.node == node);
         self.admission.has_silent_peer = silences
             .iter()
-            .any(|it| it.silent_for > limits::ADMISSION_PEER_SILENCE);
+            .any(|link| is_silent(link) && links_of(link.node).all(is_silent));
+        let load = self.sample_load();
+        if load.is_any() {
+            self.send_to_control(ToControl::Load(load));
+        }
         let stored = self.handler.engine.data().stored_amount();
         self.send_to_control(ToControl::Probed(self.core, silences, stored));
+    }
+
+    /// This core's signs of overload since the last probe.
+    fn sample_load(&mut self) -> LoadSigns {
+        let apis = &self.frontends.apis;
+        let (bolt, grpc) = (self.frontends.bolt.backlog(), apis.nacos.backlog());
+        let counts = apis.gateway.requests.borrow().counts();
+        let mut load = self
+            .load_meter
+            .sample(counts, bolt.input_lag.max(grpc.input_lag));
+        // Without the kernel's statistics, any overload may be a lack of CPU.
+        load.is_slow = self.cpu_wait.was_starved().unwrap_or(load.is_any());
+        load
+    }
+
+    /// Takes the signs of overload of all nodes.
+    pub(super) fn on_cluster_load(&mut self, load: LoadSigns) {
+        self.handler.engine.set_cluster_load(load);
+    }
+
+    /// Follows a long turn with one that reads no client. Links are written only between turns, so the
+    /// replies to peers would otherwise wait for the new work of the next turn, at each hop of a registration.
+    pub(super) async fn serve_peers_after_long_turn(&mut self, wakeup: &mut Wakeup) {
+        let now = CoreClock::monotonic();
+        if now.since(self.now().monotonic) < limits::PEER_TURN_AFTER {
+            return;
+        }
+        // The readers that the runtime woke during the last yield are queued behind this task.
+        wakeup.yield_turn(now).await;
+        self.tick();
+        self.poll_disk();
+        self.poll_peers();
+        // With several cores, even this core's own share of the messages takes a channel.
+        self.transport.mesh.flush();
+        self.poll_cores();
+        self.poll_gateway();
+        self.run_engine();
+        self.dispatch_output();
+        self.flush(false);
+        wakeup.yield_turn(now).await;
     }
 
     /// Handles the messages of other nodes, unless the channels to other cores are full.

@@ -30,6 +30,32 @@ fn a_resync_removes_missing_claims_and_those_of_a_dead_session_get_a_grace_perio
 }
 
 #[test]
+fn overload_extends_the_grace_period_of_a_lost_session_up_to_a_limit() {
+    for does_overload_end in [true, false] {
+        let mut nodes = TestDataNodes::new();
+        nodes.put(C, A, "p", 1);
+        nodes.deliver();
+        nodes.incarnations.retain(|(node, _)| *node != C);
+        nodes.commit(&ALL, |_| {});
+
+        nodes
+            .data_mut(A)
+            .set_grace_extension(limits::LOAD_GRACE_EXTENSION);
+        nodes.now.monotonic = nodes.now.monotonic + limits::LOAD_GRACE_EXTENSION;
+        nodes.deliver();
+        assert_eq!(nodes.stored(A), ["p"]);
+
+        if does_overload_end {
+            nodes.data_mut(A).set_grace_extension(Duration::ZERO);
+        } else {
+            nodes.now.monotonic = nodes.now.monotonic + limits::GRACE;
+        }
+        nodes.deliver();
+        assert!(nodes.stored(A).is_empty());
+    }
+}
+
+#[test]
 fn the_configured_grace_period_applies_at_an_owner_and_at_its_successor() {
     for (grace, owner) in [(1, A), (90, A), (1, B), (90, B)] {
         let grace = Duration::from_secs(grace);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::cluster::link::{Advertised, PeerSilence, Roles};
+use crate::cluster::load::LoadSigns;
 use crate::cluster::slots::{InSyncReport, SlotCount, TableChange, TakeoverReport};
 use crate::machine::{Instant, Machine, Now};
 use crate::meta::MetaState;
@@ -36,6 +37,8 @@ pub(super) struct TestNode {
     pub(super) dies_at: Option<ClusterCommand>,
     pub(super) is_behind: bool,
     pub(super) is_cut_off: bool,
+    /// The signs of overload that its cores have received.
+    pub(super) load: LoadSigns,
     /// The last index and the leader that each running source has delivered.
     raft: (usize, Leadership),
     links: Option<(usize, Leadership)>,
@@ -93,6 +96,7 @@ impl TestNode {
             dies_at: None,
             is_behind: false,
             is_cut_off: false,
+            load: LoadSigns::default(),
             raft: (0, Leadership::NoLeader),
             links: None,
         }
@@ -357,17 +361,16 @@ impl TestCluster {
             }
             Action::ProbePorts(other) => {
                 let is_closed = self.nodes[other.0 as usize].faults.contains(&Fault::Dead);
-                self.handle(
-                    node,
-                    Event::PortProbed {
-                        node: other,
-                        is_closed,
-                    },
-                );
+                let probed = Event::PortProbed {
+                    node: other,
+                    is_closed,
+                };
+                self.handle(node, probed);
             }
             Action::SetUnreachable(nodes) => this.unreachable = nodes,
             Action::SetCutOff(is_cut_off) => this.is_cut_off = is_cut_off,
             Action::SetBehind(is_behind) => this.is_behind = is_behind,
+            Action::SetLoad(load) => this.load = load,
             Action::MoveClients(_) => this.moves.push(self.ms),
             Action::BackUpSettings => this.backups += 1,
             _ => {}

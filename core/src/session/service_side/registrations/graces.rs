@@ -11,6 +11,8 @@ use crate::model::names::ConnectId;
 #[derive(Debug)]
 pub(super) struct Graces {
     period: Duration,
+    /// How long grace periods outlast their ends, because a node delays registrations.
+    extension: Duration,
     /// The value is true if the node has rejoined the cluster since the connection closed.
     closed: BTreeMap<ConnectId, bool>,
     /// Those whose grace period runs, by its end.
@@ -23,10 +25,15 @@ impl Graces {
     pub(super) fn new(period: Duration) -> Self {
         Self {
             period,
+            extension: Duration::ZERO,
             closed: BTreeMap::new(),
             running: VecDeque::new(),
             is_draining: false,
         }
+    }
+
+    pub(super) fn set_extension(&mut self, extension: Duration) {
+        self.extension = extension;
     }
 
     pub(super) fn is_draining(&self) -> bool {
@@ -70,11 +77,13 @@ impl Graces {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.running.front().map(|&(at, _)| at)
+        self.running.front().map(|&(at, _)| at + self.extension)
     }
 
     pub(super) fn pop_expired(&mut self, now: Instant) -> Option<ConnectId> {
-        let (_, connection) = self.running.pop_front_if(|(at, _)| *at <= now)?;
+        let (_, connection) = self
+            .running
+            .pop_front_if(|(at, _)| *at + self.extension <= now)?;
         self.closed.remove(&connection);
         Some(connection)
     }

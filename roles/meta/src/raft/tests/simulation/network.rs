@@ -31,6 +31,8 @@ pub(super) struct Network {
     pub(super) micros: RefCell<Range<u64>>,
     /// The bytes per second that each node can send, if that is limited.
     pub(super) rate: Cell<Option<u64>>,
+    /// What the nodes have derived from their signs of overload.
+    pub(super) timeout_extension: Cell<Duration>,
     /// When each node has sent all its requests so far.
     busy_until: RefCell<BTreeMap<u64, Duration>>,
 }
@@ -46,6 +48,7 @@ impl Default for Network {
             duplicated: Cell::default(),
             micros: RefCell::new(HEALTHY_LATENCY_MICROS),
             rate: Cell::default(),
+            timeout_extension: Cell::default(),
             busy_until: RefCell::default(),
         }
     }
@@ -115,6 +118,14 @@ impl RaftPeers for SimRaftPeers {
 
     fn node_at(&self, address: &str) -> Option<NodeId> {
         self.1.node_at(address).map(NodeId)
+    }
+
+    fn timeout_extension(&self) -> Duration {
+        self.1.network.timeout_extension.get()
+    }
+
+    fn is_disconnected(&self, node: NodeId) -> bool {
+        self.1.member(node.0).is_none()
     }
 
     fn name_of(&self, node: NodeId) -> Option<String> {

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use openraft::AsyncRuntime;
+use rollcall_core::limits;
 use rollcall_core::meta::consensus::Leadership;
 
 use super::super::super::RaftTimings;
@@ -148,6 +149,57 @@ fn a_leader_whose_disk_hangs_is_replaced() {
         let is_replaced = |world: &World| world.leader().is_some_and(|id| id != first);
         world
             .until("a new leader", Duration::from_secs(4), is_replaced)
+            .await;
+    });
+}
+
+/// Starts a cluster whose nodes know that they are starved of CPU, and returns its leader.
+async fn start_starved_cluster(world: &Rc<World>) -> u64 {
+    let leader = start_fast_cluster(world).await;
+    world
+        .network
+        .timeout_extension
+        .set(limits::LOAD_TIMEOUT_EXTENSION);
+    Runtime::sleep(Duration::from_secs(1)).await;
+    leader
+}
+
+#[test]
+fn a_starved_leader_stays_although_its_heartbeats_are_late() {
+    for_each_seed(|world| async move {
+        let first = start_starved_cluster(&world).await;
+
+        set_round_trip(&world, 2_000);
+
+        assert_eq!(assert_steady_progress(&world).await, first);
+    });
+}
+
+#[test]
+fn a_starved_leader_that_exits_is_replaced_without_the_extension() {
+    for_each_seed(|world| async move {
+        let first = start_starved_cluster(&world).await;
+
+        world.lose_power(first);
+
+        let is_led = |world: &World| world.leader().is_some();
+        world
+            .until("a new leader", Duration::from_secs(2), is_led)
+            .await;
+    });
+}
+
+#[test]
+fn a_starved_leader_that_stays_silent_is_replaced() {
+    for_each_seed(|world| async move {
+        let first = start_starved_cluster(&world).await;
+
+        let paths = (1..=NODE_COUNT).flat_map(|other| [(first, other), (other, first)]);
+        world.network.cut.borrow_mut().extend(paths);
+
+        let is_replaced = |world: &World| world.leader().is_some_and(|id| id != first);
+        world
+            .until("a new leader", Duration::from_secs(8), is_replaced)
             .await;
     });
 }
