@@ -2,6 +2,7 @@
 
 pub mod address_key;
 pub mod budget;
+pub mod listing_memory;
 pub mod networks;
 pub mod sets;
 pub mod tables;

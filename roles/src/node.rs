@@ -42,6 +42,7 @@ use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::{Name, NodeCore, NodeId};
 use rollcall_core::session::{Pacing, SessionIdentity, SessionOptions};
 use rollcall_core::support::budget::MemoryBudget;
+use rollcall_core::support::listing_memory::ListingMemory;
 use rollcall_core::support::tables::Seed;
 use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_io::executor::{self, CoreAssignment, RunningCore, WakeHandle, Wakeup, rt};
@@ -445,7 +446,11 @@ impl CorePlan {
         nacos: Option<SocketAddr>,
     ) -> admin::NodeFacts {
         let (local, history) = (self.local.clone(), self.history.clone());
-        control::initial_facts(config, self.cores, bolt, nacos, local, history)
+        let listings = ListingMemory::new(
+            &self.setup.session_options.memory,
+            &self.nacos.transfer_memory,
+        );
+        control::initial_facts(config, self.cores, bolt, nacos, local, history, listings)
     }
 
     fn recover_core(

@@ -18,6 +18,8 @@ pub enum TransferKind {
     Write,
     /// A response that its client has not read.
     Response,
+    /// A listing of the registry that is being built or sent.
+    Listing,
 }
 
 /// The reservations of a node.
@@ -31,7 +33,7 @@ pub struct TransferMemory {
 
 #[derive(Debug)]
 struct TransferTotals {
-    by_kind: [usize; 3],
+    by_kind: [usize; 4],
     charge: MemoryCharge,
 }
 
@@ -53,13 +55,13 @@ impl TransferMemory {
             limit: (budget.limit() / 8).max(limits::TRANSFER_MEMORY_BYTES_MIN),
             charge_max: budget.limit() / 4,
             totals: Mutex::new(TransferTotals {
-                by_kind: [0; 3],
+                by_kind: [0; 4],
                 charge: budget.charge(),
             }),
         })
     }
 
-    /// The limit of each kind.
+    /// The limit of each kind. Listings also have a fixed one.
     pub fn limit(&self) -> usize {
         self.limit
     }
@@ -70,22 +72,45 @@ impl TransferMemory {
         kind: TransferKind,
         bytes: usize,
     ) -> Option<TransferReservation> {
-        if bytes < limits::TRANSFER_COUNTED_BYTES_MIN {
-            return Some(TransferReservation::default());
+        let mut reservation = TransferReservation::default();
+        self.try_grow(kind, &mut reservation, bytes)
+            .then_some(reservation)
+    }
+
+    /// Raises a reservation of this kind to `bytes`, if there is room.
+    pub(super) fn try_grow(
+        self: &Arc<Self>,
+        kind: TransferKind,
+        reservation: &mut TransferReservation,
+        bytes: usize,
+    ) -> bool {
+        let share = match kind {
+            TransferKind::Listing => self.limit.min(limits::CATALOG_RESPONSE_BYTES_MAX),
+            TransferKind::Body | TransferKind::Write | TransferKind::Response => self.limit,
+        };
+        let bytes = bytes.min(share);
+        if bytes < limits::TRANSFER_COUNTED_BYTES_MIN || bytes <= reservation.bytes {
+            return true;
         }
         let is_small = bytes <= limits::TRANSFER_SMALL_BYTES_MAX;
-        let limit = self.limit + if is_small { self.limit / 4 } else { 0 };
-        let (bytes, mut totals) = (bytes.min(self.limit), self.lock());
-        let total = totals.by_kind[kind as usize] + bytes;
+        let limit = share + if is_small { share / 4 } else { 0 };
+        let mut totals = self.lock();
+        let others = totals.by_kind[kind as usize] - reservation.bytes;
         // Small transfers must not keep the largest ones waiting forever.
-        let is_nearly_alone = total - bytes <= limits::TRANSFER_SMALL_BYTES_MAX;
-        (total <= limit || is_nearly_alone).then(|| {
-            totals.set(kind, total, self.charge_max);
-            TransferReservation {
-                source: Some((Arc::clone(self), kind)),
-                bytes,
-            }
-        })
+        let is_nearly_alone = others <= limits::TRANSFER_SMALL_BYTES_MAX;
+        let has_room = others + bytes <= limit || is_nearly_alone;
+        if has_room {
+            totals.set(kind, others + bytes, self.charge_max);
+            reservation
+                .source
+                .get_or_insert_with(|| (Arc::clone(self), kind));
+            reservation.bytes = bytes;
+        }
+        has_room
+    }
+
+    pub(super) fn reserved_bytes(&self, kind: TransferKind) -> usize {
+        self.lock().by_kind[kind as usize]
     }
 
     fn lock(&self) -> MutexGuard<'_, TransferTotals> {

@@ -3,6 +3,7 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_base::runtime::client_move::ClientMove;
@@ -24,6 +25,9 @@ use rollcall_core::query::{
     SharedPublisher, SubscribedRow, SubscriberRow,
 };
 use rollcall_core::stats::Stats;
+use rollcall_core::support::budget::MemoryBudget;
+use rollcall_core::support::listing_memory::ListingMemory;
+use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_meta::raft::{LatencyTotals, RecoveryPoint};
 
 use super::late_peers::LatePeers;
@@ -123,6 +127,11 @@ pub(super) fn golden() -> FakeNode {
     with_cores(vec![first, second])
 }
 
+pub(crate) fn listing_memory() -> Arc<ListingMemory> {
+    let budget = MemoryBudget::new(64 << 20);
+    ListingMemory::new(&budget, &TransferMemory::new(&budget))
+}
+
 pub(super) fn empty() -> FakeNode {
     with_cores(vec![FakeCore::default(), FakeCore::default()])
 }
@@ -151,6 +160,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         cluster: None,
         tls_expires_ms: None,
         history: None,
+        listings: listing_memory(),
         refused_settings: 0,
         sofa_format: rollcall_base::config::SofaFormat::V5,
         trust: None,

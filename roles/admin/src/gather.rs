@@ -14,8 +14,10 @@ use rollcall_core::query::{
     Query, QueryResult, RegistrationRow, ResultPage, SharedPublisher, SubscribedRow, SubscriberRow,
 };
 use rollcall_core::stats::Stats;
+use rollcall_core::support::transfer_memory::TransferReservation;
 use rollcall_io::http::{HttpBody, HttpResponse, Interrupted, Sink};
 use serde::Serialize;
+use serde_json::Value;
 
 use super::node::{AdminNode, ClusterFacts, QueryError};
 
@@ -59,6 +61,7 @@ pub(crate) async fn stats(node: &dyn AdminNode) -> Result<Vec<Stats>, QueryError
     }
     if let Some(first) = all.first_mut() {
         first.memory_program = rollcall_io::host::program_bytes().unwrap_or_default();
+        first.memory_buffers += node.facts().listings.reserved_bytes() as u64;
     }
     Ok(all)
 }
@@ -163,6 +166,29 @@ pub(super) fn large_response_busy() -> QueryError {
         core: None,
         why: "another large response is in progress; retry".to_owned(),
     }
+}
+
+/// Reserves the memory of rows that a response keeps until its client has read them.
+pub(super) fn reserve_rows(
+    node: &dyn AdminNode,
+    bytes: usize,
+) -> Result<TransferReservation, QueryError> {
+    let reserved = node.facts().listings.reserve(node.monotonic(), bytes);
+    reserved.map_err(|_| large_response_busy())
+}
+
+/// Estimates the memory of parsed JSON. The parser has limited its depth.
+pub(super) fn json_memory_bytes(value: &Value) -> usize {
+    let field_bytes = |(name, value): (&String, &Value)| {
+        size_of::<String>() + name.len() + json_memory_bytes(value)
+    };
+    let content_bytes = match value {
+        Value::Null | Value::Bool(_) | Value::Number(_) => 0,
+        Value::String(text) => text.len(),
+        Value::Array(items) => items.iter().map(json_memory_bytes).sum(),
+        Value::Object(fields) => fields.iter().map(field_bytes).sum(),
+    };
+    size_of::<Value>() + content_bytes
 }
 
 /// The error for an answer of the wrong kind.

@@ -315,6 +315,7 @@ mod tests {
             cluster: None,
             tls_expires_ms: None,
             history: None,
+            listings: crate::fake::listing_memory(),
             refused_settings: 0,
             sofa_format: rollcall_base::config::SofaFormat::V5,
             trust: None,

@@ -25,6 +25,7 @@ use rollcall_core::meta::state::OversizedSetting;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, Name, NodeId};
 use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
+use rollcall_core::support::listing_memory::ListingMemory;
 use rollcall_io::links::LinkEndpoint;
 use rollcall_io::tls::TlsClientFiles;
 use rollcall_meta::raft::{LatencyTotals, RaftStatus, RecoveryPoint};
@@ -203,6 +204,8 @@ pub struct NodeFacts {
     pub configs: ConfigFacts,
     /// The history of changes, unless it is off.
     pub history: Option<HistoryStore>,
+    /// The memory for responses that list much of the registry.
+    pub listings: Arc<ListingMemory>,
 }
 
 /// The size of the configuration store, and the writes through this node by result.

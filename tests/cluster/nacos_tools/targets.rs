@@ -1,7 +1,9 @@
 //! Prometheus service discovery on one node.
 
+use std::io::Read;
+
 use rollcall_tests::grpc::NacosGrpcClient;
-use rollcall_tests::{Options, Registration, Rollcall, http};
+use rollcall_tests::{Options, Registration, Rollcall, eventually, http};
 use serde_json::json;
 
 use super::{Tool, column, items, node};
@@ -86,4 +88,33 @@ fn a_registry_that_needs_many_pages_is_listed_whole() {
     let counts = column(&page["serviceList"], "ipCount");
     assert!(items(&counts)[..1_000].iter().all(|count| *count == 1));
     assert_eq!(counts[1_000], 600);
+}
+
+#[test]
+fn slow_readers_stay_within_the_budget_and_keep_no_other_reader_out() {
+    let options = Options::cores(1).with_nacos();
+    let node = Rollcall::with(options.set("session.published_bytes_max", 128 << 20));
+    let services: Vec<_> = (0..1_000).map(|number| format!("s{number}")).collect();
+    let mut client = node.client();
+    let padding = "x".repeat(10_000);
+    client.publish_all(&services, "a", 1, &format!("10.0.0.1:80?padding={padding}"));
+    let tool = Tool::new(&node);
+    tool.wait_for_targets(1_000);
+    let request = b"GET /nacos/prometheus HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n";
+
+    // The node has 28 MiB for these responses of 10 MB each.
+    let stalled = [(); 2].map(|()| {
+        let stream = http::begin(node.nacos(), request);
+        eventually("the response begins", || {
+            http::peek_status(&stream) == Some(200)
+        });
+        stream
+    });
+    tool.wait_for_targets(1_000);
+
+    let complete = stalled.iter().filter(|&(mut stream)| {
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).is_ok() && response.ends_with(b"\r\n0\r\n\r\n")
+    });
+    assert_eq!(complete.count(), 1);
 }

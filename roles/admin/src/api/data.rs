@@ -220,6 +220,7 @@ async fn write_first<'a>(
         }
         return Ok((1, &connections[1..]));
     }
+    let _reserved = gather::reserve_rows(&*out.node, grouped.bytes)?;
     let (first, left) = connections.split_at(grouped.complete);
     for (key, address) in first {
         let mut comma = "";

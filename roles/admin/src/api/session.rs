@@ -226,6 +226,10 @@ async fn registrations(
     style: DigestStyle,
 ) -> Result<HttpResponse, ApiError> {
     JsonStream::respond(node, async move |out| {
+        let _reserved = gather::reserve_rows(
+            &*out.node,
+            remote.iter().map(gather::json_memory_bytes).sum(),
+        )?;
         (out.shows_ids, out.format) = (style.shows_ids, style.format);
         let (node, session) = (Rc::clone(&out.node), &style.session);
         out.raw("{").await;
@@ -528,6 +532,8 @@ pub(crate) async fn publishers_of(
     let remote =
         remote_registrations(&**node, reach, RegistrationKinds::parse("pub")?, &id).await?;
     JsonStream::respond(node, async move |out| {
+        let sizes = remote.iter().map(|(_, it)| gather::json_memory_bytes(it));
+        let _reserved = gather::reserve_rows(&*out.node, sizes.sum())?;
         let query = |after| Query::Publishers {
             selection: Selection::DataInfoId(id.clone()),
             after,

@@ -1,14 +1,15 @@
 //! What one request may see, and how much time and memory its answer may take.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use bytes::Bytes;
-use rollcall_base::runtime::messages::catalog::{CatalogBody, CatalogRequest, ResponseMemory};
+use rollcall_base::runtime::messages::catalog::{CatalogBody, CatalogRequest};
 use rollcall_core::auth::{AdminRole, Permission};
 use rollcall_core::gateway::{Refusal, RefusalKind};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::DataInfoId;
+use rollcall_core::support::listing_memory::{ListingMemoryError, ListingReservation};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -59,7 +60,7 @@ pub(super) struct Context<'a> {
     pub(super) node: &'a dyn AdminNode,
     pub(super) request: &'a CatalogRequest,
     pub(super) pacer: Pacer<'a>,
-    memory: ResponseMemory,
+    memory: RefCell<ListingReservation>,
 }
 
 impl<'a> Context<'a> {
@@ -68,7 +69,7 @@ impl<'a> Context<'a> {
             node,
             request,
             pacer: Pacer::new(node),
-            memory: ResponseMemory::default(),
+            memory: RefCell::new(node.facts().listings.begin()),
         }
     }
 
@@ -116,7 +117,7 @@ impl<'a> Context<'a> {
             let start = json.len();
             json.extend((start > 0).then_some(b','));
             write(&mut json, &value);
-            self.memory.reserve(json.len() - start)?;
+            self.reserve(json.len() - start)?;
             self.pace().await?;
         }
         json.shrink_to_fit();
@@ -127,7 +128,7 @@ impl<'a> Context<'a> {
     pub(super) fn value(&self, value: &impl Serialize) -> Result<Pieces, Refusal> {
         let mut json = Vec::new();
         write(&mut json, value);
-        self.memory.reserve(json.len())?;
+        self.reserve(json.len())?;
         Ok(vec![json.into()])
     }
 
@@ -177,8 +178,24 @@ impl<'a> Context<'a> {
     }
 
     pub(super) fn finish(self, pieces: Pieces) -> CatalogBody {
-        let memory = self.memory;
-        CatalogBody { pieces, memory }
+        self.memory
+            .into_inner()
+            .finish(self.node.monotonic(), pieces)
+    }
+
+    fn reserve(&self, bytes: usize) -> Result<(), Refusal> {
+        // This time is at most one slice of work old, and saves a clock reading for each row.
+        let reserved = self
+            .memory
+            .borrow_mut()
+            .add(self.pacer.yielded_at.get(), bytes);
+        reserved.map_err(|error| {
+            let kind = match error {
+                ListingMemoryError::TooLarge(_) => RefusalKind::TooLarge,
+                ListingMemoryError::Busy | ListingMemoryError::Revoked => RefusalKind::Busy,
+            };
+            Refusal::new(kind, error.to_string())
+        })
     }
 }
 

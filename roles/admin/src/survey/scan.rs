@@ -2,11 +2,15 @@
 
 mod page;
 
+use std::sync::Arc;
+
 use std::collections::VecDeque;
 
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::NodeRecord;
 use rollcall_core::model::names::Name;
+use rollcall_core::support::listing_memory::ListingMemory;
+use rollcall_core::support::transfer_memory::TransferReservation;
 
 use crate::gather::{deadline, large_response_busy, too_slow};
 use crate::node::{AdminNode, LargeResponsePermit, QueryError};
@@ -116,6 +120,8 @@ pub(crate) struct ResultBudget<'a> {
     node: &'a dyn AdminNode,
     bytes: usize,
     permit: Option<LargeResponsePermit>,
+    listings: Arc<ListingMemory>,
+    reserved: TransferReservation,
 }
 
 impl<'a> ResultBudget<'a> {
@@ -124,6 +130,8 @@ impl<'a> ResultBudget<'a> {
             node,
             bytes: 0,
             permit: None,
+            listings: node.facts().listings,
+            reserved: TransferReservation::default(),
         }
     }
 
@@ -137,7 +145,10 @@ impl<'a> ResultBudget<'a> {
             }
         }
         if self.bytes <= limits::LISTING_BYTES_MAX {
-            return Ok(());
+            let grown = self
+                .listings
+                .grow(self.node.monotonic(), &mut self.reserved, self.bytes);
+            return grown.map_err(|_| large_response_busy());
         }
         let limit = limits::LISTING_BYTES_MAX >> 20;
         Err(QueryError {

@@ -186,6 +186,24 @@ fn connections_over_the_memory_limit_take_several_scans() {
 }
 
 #[test]
+fn grouped_publishers_need_the_memory_for_listings() {
+    let node = Rc::new(publishing(2, 2, &"x".repeat(data::GROUPED_BYTES_MAX / 8)));
+    let listings = node.facts().listings;
+    let status = || {
+        TestPort::of(&node, DATA)
+            .post("/digest/connect/query", &first(2))
+            .status
+    };
+    let unread: Vec<_> = (0..100)
+        .map_while(|_| listings.reserve(node.monotonic(), 1 << 20).ok())
+        .collect();
+
+    assert_eq!(status(), StatusCode::SERVICE_UNAVAILABLE);
+    drop(unread);
+    assert_eq!((status(), listings.reserved_bytes()), (StatusCode::OK, 0));
+}
+
+#[test]
 fn a_single_connection_over_the_memory_limit_is_returned() {
     let text = "x".repeat(data::GROUPED_BYTES_MAX);
     let node = Rc::new(publishing(2, 2, &text));

@@ -25,6 +25,7 @@ use rollcall_core::meta::membership::Problem;
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
+use rollcall_core::support::listing_memory::ListingMemory;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor;
 use rollcall_io::interfaces;
@@ -260,6 +261,7 @@ pub(crate) fn initial_facts(
     nacos: Option<SocketAddr>,
     cluster: Option<Arc<LinkEndpoint>>,
     history: Option<HistoryStore>,
+    listings: Arc<ListingMemory>,
 ) -> NodeFacts {
     NodeFacts {
         cores,
@@ -302,5 +304,6 @@ pub(crate) fn initial_facts(
         configs: admin::ConfigFacts::default(),
         tls_expires_ms: None,
         history,
+        listings,
     }
 }

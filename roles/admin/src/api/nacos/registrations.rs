@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use rollcall_base::http::params::canonical;
+use rollcall_core::limits;
 use rollcall_core::model::names::{DEFAULT_INSTANCE_ID, DataInfoId, Name};
 use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::query::{ConnectionRow, PublisherRow, Query, RegistrationRow, Selection};
+use rollcall_core::support::transfer_memory::TransferReservation;
 use serde_json::{Value, json};
 
 use crate::endpoint::NacosView;
@@ -22,7 +24,10 @@ struct ClientName {
 }
 
 /// The gRPC clients of this node by address, at most one for each connection.
-pub(super) struct ClientNames(BTreeMap<SocketAddr, ClientName>);
+pub(super) struct ClientNames {
+    by_address: BTreeMap<SocketAddr, ClientName>,
+    _reserved: TransferReservation,
+}
 
 impl ClientNames {
     /// Looks up the clients that may hold the selected registrations.
@@ -41,12 +46,15 @@ impl ClientNames {
             Ok(())
         })
         .await?;
-        Ok(Self(names))
+        Ok(Self {
+            _reserved: gather::reserve_rows(&*out.node, names.len() * limits::LISTING_ROW_BYTES)?,
+            by_address: names,
+        })
     }
 
     /// The id of a client of another protocol has the timestamp 0. Lookups ignore the timestamp.
     fn id(&self, address: SocketAddr) -> String {
-        match self.0.get(&address) {
+        match self.by_address.get(&address) {
             Some(name) => name.id.to_string(),
             None => format!("0_{}_{}", address.ip(), address.port()),
         }
@@ -80,7 +88,10 @@ impl ClientNames {
 
     pub(super) fn subscriber(&self, view: NacosView, row: &RegistrationRow) -> Value {
         let address = canonical(row.address);
-        let agent = self.0.get(&address).and_then(|it| it.agent.as_deref());
+        let agent = self
+            .by_address
+            .get(&address)
+            .and_then(|it| it.agent.as_deref());
         let mut client = json!({
             "clientId": self.id(address),
             "ip": address.ip(),

@@ -1,20 +1,14 @@
 //! The requests of Nacos tools that the control executor answers, and its answers.
 
-use std::cell::Cell;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Bytes;
 use rollcall_core::gateway::{Caller, Guard, Refusal, RefusalKind};
-use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::Visibility;
 use rollcall_core::protocol::nacos::tools::namespaces::NamespaceInfo;
 use rollcall_core::protocol::nacos::tools::switches::NacosSwitch;
 use rollcall_core::protocol::nacos::tools::{NacosPage, NamePattern, ToolApi};
-
-/// The bytes that the responses of this process have reserved.
-static RESERVED_BYTES: AtomicUsize = AtomicUsize::new(0);
+use rollcall_core::support::listing_memory::UnreadListing;
 
 /// A query, and who asks it. The answer shows only what the caller may see.
 #[derive(Debug)]
@@ -210,63 +204,4 @@ impl From<Refusal> for ToolError {
 }
 
 /// A JSON value in pieces that a core can send without long pauses.
-#[derive(Debug)]
-pub struct CatalogBody {
-    /// The JSON text, in the order in which it is sent.
-    pub pieces: Vec<Bytes>,
-    /// Must be kept until the pieces are sent.
-    pub memory: ResponseMemory,
-}
-
-/// One response's share of [`limits::CATALOG_RESPONSE_BYTES_MAX`], which is released on drop.
-#[derive(Debug, Default)]
-pub struct ResponseMemory(Cell<usize>);
-
-impl ResponseMemory {
-    /// Grows the share. A small response always fits, because its connection accounts for it.
-    pub fn reserve(&self, bytes: usize) -> Result<(), Refusal> {
-        self.0.update(|own| own + bytes);
-        let total = RESERVED_BYTES.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let (own, limit) = (self.0.get(), limits::CATALOG_RESPONSE_BYTES_MAX);
-        if own > limit {
-            let message = format!(
-                "the response exceeds the limit of {limit} bytes; request one namespace or a smaller page"
-            );
-            Err(Refusal::new(RefusalKind::TooLarge, message))
-        } else if total > limit && own > limits::HTTP_CHUNK_BYTES {
-            let message = "other large responses are in progress; retry";
-            Err(Refusal::new(RefusalKind::Busy, message))
-        } else {
-            Ok(())
-        }
-    }
-}
-
-impl Drop for ResponseMemory {
-    fn drop(&mut self) {
-        RESERVED_BYTES.fetch_sub(self.0.get(), Ordering::Relaxed);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn large_responses_share_one_limit_and_a_small_one_always_fits() {
-        let reserve = |bytes| {
-            ResponseMemory::default()
-                .reserve(bytes)
-                .map_err(|it| it.kind)
-        };
-        let limit = limits::CATALOG_RESPONSE_BYTES_MAX;
-        let held = ResponseMemory::default();
-
-        assert_eq!(held.reserve(limit), Ok(()));
-        assert_eq!(reserve(limit / 2), Err(RefusalKind::Busy));
-        assert_eq!(reserve(100), Ok(()));
-        drop(held);
-        assert_eq!(reserve(limit / 2), Ok(()));
-        assert_eq!(reserve(limit + 1), Err(RefusalKind::TooLarge));
-    }
-}
+pub type CatalogBody = UnreadListing;

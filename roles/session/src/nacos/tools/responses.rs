@@ -53,21 +53,28 @@ impl Wrapper {
     }
 
     /// Sends a long body in pieces, between which the core serves its other clients.
-    pub(super) async fn body(self, CatalogBody { pieces, memory }: CatalogBody) -> HttpResponse {
+    pub(super) async fn body(self, listing: CatalogBody) -> HttpResponse {
         let [head, tail] = self.parts().map(Bytes::from);
-        if let [only] = &pieces[..] {
-            return reply::typed(reply::JSON, [&head[..], &only[..], &tail[..]].concat());
+        if let Some(pieces) = listing.take_if_short() {
+            return reply::typed(
+                reply::JSON,
+                [&head[..], &pieces.concat()[..], &tail[..]].concat(),
+            );
         }
         let until = Clock::monotonic() + limits::HTTP_RESPONSE_TIMEOUT;
         let body = HttpBody::produced(async move |mut sink| {
-            let _memory = memory;
-            for piece in [head].into_iter().chain(pieces).chain([tail]) {
+            sink.send(head).await;
+            while let Some(piece) = listing
+                .next_piece()
+                .map_err(|it| Interrupted(it.to_string()))?
+            {
                 if Clock::monotonic() >= until {
                     return Err(Interrupted("the response was read too slowly".to_owned()));
                 }
                 sink.send(piece).await;
                 rt::yield_now().await;
             }
+            sink.send(tail).await;
             Ok(())
         });
         match body.await {
