@@ -31,6 +31,7 @@ pub mod session;
 pub mod data;
 
 // What the roles report to operators.
+pub mod pressure;
 pub mod query;
 pub mod stats;
 

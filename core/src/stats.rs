@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::admission::{AdmissionCounts, WorkClass};
+
 /// The description of one metric, for the Prometheus exposition.
 #[derive(Debug)]
 pub struct MetricFamily<R: 'static> {
@@ -216,6 +218,17 @@ stats! {
             responses_refused = "refused",
             responses_error = "error",
         }
+        /// Requests and TLS handshakes refused because the node was overloaded, by class.
+        Counter "requests_shed_total" by "class" {
+            shed_reads = "read",
+            shed_registrations = "registration",
+            shed_stored_writes = "stored_write",
+            shed_handshakes = "handshake",
+        }
+        /// Requests and TLS handshakes that had to wait for admission. Bursts cause this too.
+        Counter "requests_delayed_total" { requests_delayed }
+        /// Requests and TLS handshakes that are waiting for admission.
+        Gauge "requests_waiting" { requests_waiting }
         /// Registrations refused because a limit was reached, by limit.
         Counter "registrations_refused_total" by "bound" {
             refused_connection_registrations = "registrations_per_connection",
@@ -347,6 +360,7 @@ stats! {
             queue_behind = "subscribers_behind",
             queue_write_bytes = "write_bytes",
             queue_partial_bytes = "partial_frame_bytes",
+            queue_waiting_bytes = "waiting_request_bytes",
         }
         /// Event loop stalls of 2 seconds or more, as when the process is stopped, the machine is paused or the CPU is starved.
         Counter "standstills_total" { standstills }
@@ -372,6 +386,21 @@ stats! {
 }
 
 impl Stats {
+    /// Adds the counts of an admission queue in which `waiting` requests wait.
+    pub fn add_admission(&mut self, counts: AdmissionCounts, waiting: usize) {
+        self.requests_delayed += counts.delayed;
+        self.requests_waiting += waiting as u64;
+        for class in WorkClass::ALL {
+            let shed = match class {
+                WorkClass::Read => &mut self.shed_reads,
+                WorkClass::Registration => &mut self.shed_registrations,
+                WorkClass::StoredWrite => &mut self.shed_stored_writes,
+                WorkClass::Handshake => &mut self.shed_handshakes,
+            };
+            *shed += counts.refused[class.index()];
+        }
+    }
+
     /// Returns the memory use in bytes, by purpose.
     pub fn memory(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let family = Self::NUMBERS.iter().filter(|it| it.name == "memory_bytes");

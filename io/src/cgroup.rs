@@ -3,29 +3,40 @@
 //! The name of a mount point does not follow from its controllers: `cpuacct,cpu` may be mounted at
 //! `cpu,cpuacct`, at `cpu` or outside `/sys`. The mount table has the answer.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 const USUAL_ROOT: &str = "/sys/fs/cgroup";
 
-/// Reads a limit from a group's directory.
-type ReadLimit<T> = fn(&Path) -> Option<T>;
+/// The lowest limit that `read` finds in the directory of any group up to the root.
+pub(crate) fn lowest_limit<T: Ord>(controller: &str, read: fn(&Path) -> Option<T>) -> Option<T> {
+    let directories = directories(controller, &own_groups(), &mount_table());
+    directories.iter().filter_map(|it| read(it)).min()
+}
 
-/// The lowest limit of any group up to the root. `v1` is called for the hierarchy of `controller`.
-pub(crate) fn lowest_limit<T: Ord>(
-    controller: &str,
-    v2: ReadLimit<T>,
-    v1: ReadLimit<T>,
-) -> Option<T> {
+/// This process's groups, with one line for each hierarchy.
+pub(crate) fn own_groups() -> String {
+    read_text("/proc/self/cgroup")
+}
+
+pub(crate) fn mount_table() -> String {
+    read_text("/proc/self/mountinfo")
+}
+
+/// The directories of `groups` and their ancestors, in the hierarchies that may have `controller`.
+pub(crate) fn directories(controller: &str, groups: &str, mounts: &str) -> Vec<PathBuf> {
+    let groups = groups
+        .lines()
+        .filter_map(|line| Group::parse(line, controller));
+    groups
+        .flat_map(|it| it.directories(mounts, Path::new(USUAL_ROOT)))
+        .collect()
+}
+
+fn read_text(path: &str) -> String {
     // The name of an unrelated mount need not be UTF-8.
-    let text = |path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
-    let (groups, mounts) = (text("/proc/self/cgroup"), text("/proc/self/mountinfo"));
-    let limits = groups.lines().filter_map(|line| {
-        let group = Group::parse(line, controller)?;
-        let read = if group.is_v2() { v2 } else { v1 };
-        group.lowest_limit(&mounts, Path::new(USUAL_ROOT), read)
-    });
-    limits.min()
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
 /// This process's group in one hierarchy.
@@ -57,14 +68,26 @@ impl<'a> Group<'a> {
         self.controllers.is_empty()
     }
 
-    fn lowest_limit<T: Ord>(&self, mounts: &str, usual: &Path, read: ReadLimit<T>) -> Option<T> {
-        let lowest = |mount: Mount| {
-            let groups = self.path.strip_prefix(&mount.root).ok()?.ancestors();
-            groups.filter_map(|it| read(&mount.point.join(it))).min()
-        };
+    fn directories(&self, mounts: &str, usual: &Path) -> BTreeSet<PathBuf> {
         let listed = mounts.lines().filter_map(|line| self.parse_mount(line));
-        let limit = listed.filter_map(lowest).min();
-        limit.or_else(|| self.usual_mounts(usual).filter_map(lowest).min())
+        let found: BTreeSet<_> = listed.flat_map(|it| self.directories_in(it)).collect();
+        if !found.is_empty() {
+            return found;
+        }
+        self.usual_mounts(usual)
+            .flat_map(|it| self.directories_in(it))
+            .collect()
+    }
+
+    fn directories_in(&self, mount: Mount) -> impl Iterator<Item = PathBuf> {
+        let groups = self
+            .path
+            .strip_prefix(&mount.root)
+            .into_iter()
+            .flat_map(Path::ancestors);
+        groups
+            .map(move |it| mount.point.join(it))
+            .filter(|it| it.is_dir())
     }
 
     /// Parses a line of the mount table, if it is a mount of this hierarchy.
@@ -115,9 +138,11 @@ mod tests {
             fs::write(directory.join("limit"), limit.to_string()).expect("writable");
         }
         let mounts = format!("33 32 0:30 {mount}").replace('@', &root.path().to_string_lossy());
-        Group::parse(group, "cpu")?.lowest_limit(&mounts, root.path(), |group| {
-            fs::read_to_string(group.join("limit")).ok()?.parse().ok()
-        })
+        let groups = Group::parse(group, "cpu")?.directories(&mounts, root.path());
+        groups
+            .iter()
+            .filter_map(|group| fs::read_to_string(group.join("limit")).ok()?.parse().ok())
+            .min()
     }
 
     #[test]

@@ -23,11 +23,10 @@ pub fn memory_bytes() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo")
         .ok()
         .and_then(|text| parse_kib_line("MemTotal:", &text));
-    let of_groups = cgroup::lowest_limit(
-        "memory",
-        |group| read_limit(&group.join("memory.max")),
-        |group| read_limit(&group.join("memory.limit_in_bytes")),
-    );
+    let of_groups = cgroup::lowest_limit("memory", |group| {
+        read_limit(&group.join("memory.max"))
+            .or_else(|| read_limit(&group.join("memory.limit_in_bytes")))
+    });
     [machine, of_groups].into_iter().flatten().min()
 }
 

@@ -25,6 +25,7 @@ pub mod allocator;
 pub mod buffer_budget;
 mod cgroup;
 pub mod clock;
+pub mod cpu_quotas;
 pub mod cpu_wait;
 pub mod datagrams;
 pub mod executor;

@@ -334,6 +334,10 @@ impl<F: Framing> Net<F> {
         stats.refused_draining += traffic.refused_draining;
         stats.refused_without_tls += traffic.refused_plain;
         stats.refused_proxy_header += traffic.refused_proxy_header;
+        stats.add_admission(
+            self.handshakes().counts(),
+            self.handshakes().waiting_count(),
+        );
         stats.tls_opened += traffic.tls_opened;
         stats.tls_faults += traffic.tls_faults;
         stats.dropped_stale_completion += errors.stale_completions;

@@ -141,7 +141,6 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     if let Some(cluster) = &mut cluster {
         cluster.recovered = gates.recovered;
     }
-    cores.extend(raft);
     let served = ControlInputs {
         gates,
         facts: plan.initial_facts(&config, bolt, nacos),
@@ -160,6 +159,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
         access: plan.nacos.access,
         config_feeds: plan.nacos.config_feeds,
         budget: Arc::clone(&plan.setup.session_options.memory),
+        pressure: control::PressureWatch::new(&plan.admission, ports.http_capacity),
     };
     drop(plan.setup); // It holds the settings of the previous run, which may be large.
     let served = executor::run_control(&control, |wakeup| {
@@ -169,7 +169,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     })
     .map_err(StartError::unavailable)?;
     // After an error no core was asked to stop, so they end with the process.
-    cores.extend(served?);
+    cores.extend(raft.into_iter().chain(served?));
     join_all(cores, plan.history)
 }
 
@@ -507,6 +507,7 @@ struct ControlInputs {
     access: AccessPolicy,
     config_feeds: Vec<Arc<ConfigFeed>>,
     budget: Arc<MemoryBudget>,
+    pressure: control::PressureWatch,
 }
 
 /// Serves until a signal stops the node. Returns the Raft threads that were started meanwhile.
@@ -529,6 +530,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
         access,
         config_feeds,
         budget,
+        pressure,
     } = served;
     log_listeners(bolt, other_listeners, facts.cores);
     let admin_state = Arc::unwrap_or_clone(admin_state);
@@ -552,6 +554,7 @@ async fn serve(served: ControlInputs, mut wakeup: Wakeup) -> Result<Vec<RunningC
         config.session.drain,
         tls,
         addresses.into(),
+        pressure,
     );
     let member =
         cluster.map(|cluster| cluster.start(control.local_node(), standalone.unwrap_or_default()));

@@ -12,8 +12,8 @@ use rollcall_tests::grpc::NacosGrpcClient;
 use rollcall_tests::hessian::Value;
 use rollcall_tests::messages::RegisterResult;
 use rollcall_tests::{
-    CLOSE_TIMEOUT, Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http,
-    timing,
+    CLOSE_TIMEOUT, Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, health,
+    http, timing,
 };
 use serde_json::{Value as Json, json};
 
@@ -135,6 +135,14 @@ fn a_connection_beyond_the_limit_is_refused_and_the_others_stay(cores: usize) {
     clients
         .iter_mut()
         .for_each(|client| drop(client.heartbeat()));
+    let status = health::status(&node);
+    let notice = "Overload: this node has reached its connection limit of 4";
+    assert!(
+        status.code == Some(0) && status.text.contains(notice),
+        "{status:?}"
+    );
+    assert!(health::is_ready(&node));
+    assert_eq!(node.metric("rollcall_connection_limit_reached"), 1);
     clients.pop().expect("a client").close();
     eventually("the closed connection is released", || {
         RawClient::try_connect(node.addresses.bolt).is_ok_and(|mut next| {
@@ -144,6 +152,25 @@ fn a_connection_beyond_the_limit_is_refused_and_the_others_stay(cores: usize) {
     });
 }
 on_one_and_two_cores!(a_connection_beyond_the_limit_is_refused_and_the_others_stay);
+
+#[test]
+fn every_node_of_a_cluster_names_the_one_that_is_at_its_connection_limit() {
+    let cluster = Cluster::new();
+    let nodes = cluster.start_all_with(|_, options| options.set("session.connections_max", 1));
+    let mut client = nodes[2].client();
+    client.heartbeat();
+
+    let notice = format!(
+        "({}) has reached its connection limit of 1",
+        cluster.peer_addresses[2]
+    );
+    for node in &nodes {
+        eventually("status names the node and succeeds", || {
+            let status = health::status(node);
+            status.code == Some(0) && status.text.contains(&notice)
+        });
+    }
+}
 
 fn a_client_that_has_sent_nothing_gets_time_to_set_up_before_it_is_refused(cores: usize) {
     let node = Rollcall::with(Options::cores(cores).set("session.connections_max", 1));

@@ -15,6 +15,7 @@ const ORDER: [(&str, &[&str]); 4] = [
             "client",
             "session",
             "data",
+            "pressure",
             "query",
             "stats",
             "gateway",

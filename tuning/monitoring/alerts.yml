@@ -99,6 +99,21 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} uses over 85% of its memory for registrations and rejects new publishers at the limit" }
+      - alert: RollcallSheddingLoad
+        expr: max_over_time(rollcall_shedding[2m]) == 1 or sum without (class) (rate(rollcall_requests_shed_total[2m])) > 0
+        for: 3m
+        labels: { severity: critical }
+        annotations: { summary: "{{ $labels.instance }} is overloaded and sheds load: it refuses requests that it cannot answer in time" }
+      - alert: RollcallConnectionLimit
+        expr: rollcall_connection_limit_reached == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has reached its connection limit" }
+      - alert: RollcallCpuThrottled
+        expr: avg_over_time(rollcall_cpu_throttled[5m]) > 0.5
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} is throttled by a CPU quota" }
       - alert: RollcallClientsRefused
         expr: sum by (instance, reason) (rate(rollcall_connections_refused_total{reason!="draining"}[5m])) > 0
         for: 5m

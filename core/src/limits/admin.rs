@@ -137,3 +137,11 @@ pub const CENTER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 pub const CENTER_LOOKUPS_MAX: usize = 128;
 /// Maximum number of nodes that are listed for one role of another data center.
 pub const CENTER_NODES_MAX: usize = 1_024;
+/// How long a node reports its connection limit or CPU throttling after it last observed them.
+pub const PRESSURE_REPORT_TTL: Duration = Duration::from_secs(10);
+/// How long a node may take to report them to another. `rollcall status` waits slightly longer.
+pub const PRESSURE_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often a node reads its CPU quotas. While it lacks CPU, it reads them at every health check.
+pub const CPU_QUOTA_READ_INTERVAL: Duration = Duration::from_secs(5);
+/// A quota throttles a node if it runs out in this percentage of its periods. One burst is below that.
+pub const CPU_THROTTLED_PERCENT_MIN: u32 = 20;

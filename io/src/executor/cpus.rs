@@ -1,9 +1,6 @@
 //! The CPUs this process may use, from its affinity mask and its cgroup quotas.
 
-use std::fs;
-use std::path::Path;
-
-use crate::cgroup;
+use crate::cpu_quotas::CpuQuotaReader;
 use crate::sys;
 
 /// The CPUs that a process may use.
@@ -22,7 +19,8 @@ pub fn available_cpus() -> Cpus {
     if allowed.is_empty() {
         allowed.push(0);
     }
-    let quota = cgroup::lowest_limit("cpu", quota_v2, quota_v1).map(|quota| quota.max(1));
+    let quotas = CpuQuotaReader::default().read();
+    let quota = quotas.iter().map(|it| whole_cpus(it.cpus)).min();
     let quota = quota.filter(|quota| *quota < allowed.len());
     Cpus { allowed, quota }
 }
@@ -34,26 +32,8 @@ impl Cpus {
     }
 }
 
-fn quota_v2(group: &Path) -> Option<usize> {
-    parse_v2(&fs::read_to_string(group.join("cpu.max")).ok()?)
-}
-
-fn parse_v2(text: &str) -> Option<usize> {
-    let (quota, period) = text.trim().split_once(' ')?;
-    whole_cpus(quota, period)
-}
-
-fn quota_v1(group: &Path) -> Option<usize> {
-    let quota = fs::read_to_string(group.join("cpu.cfs_quota_us")).ok()?;
-    let period = fs::read_to_string(group.join("cpu.cfs_period_us")).ok()?;
-    whole_cpus(quota.trim(), period.trim())
-}
-
-/// Rounds a quota up to whole CPUs. `max` and `-1` do not parse, and mean no quota.
-fn whole_cpus(quota: &str, period: &str) -> Option<usize> {
-    let quota: usize = quota.parse().ok()?;
-    let period: usize = period.parse().ok().filter(|&period| period > 0)?;
-    Some(quota.div_ceil(period))
+fn whole_cpus(quota: f64) -> usize {
+    (quota.ceil() as usize).max(1)
 }
 
 #[cfg(test)]
@@ -62,10 +42,7 @@ mod tests {
 
     #[test]
     fn a_quota_is_rounded_up_to_whole_cpus() {
-        assert_eq!(parse_v2("150000 100000\n"), Some(2));
-        assert_eq!(parse_v2("50000 100000\n"), Some(1));
-        assert_eq!(parse_v2("max 100000\n"), None);
-        assert_eq!(whole_cpus("-1", "100000"), None);
+        assert_eq!([0.5, 1.5, 2.0].map(whole_cpus), [1, 2, 2]);
     }
 
     #[test]

@@ -130,6 +130,11 @@ impl From<HttpLimits> for HttpCapacity {
 }
 
 impl HttpCapacity {
+    /// The connection limit of the port, if it is reached.
+    pub fn reached_limit(&self) -> Option<usize> {
+        Some(self.limits.connections).filter(|&limit| self.connections().open >= limit)
+    }
+
     /// Counts a connection if there is room for it. A trusted proxy has no limit of its own.
     pub(super) fn enter(
         &self,
@@ -239,7 +244,9 @@ mod tests {
         assert_eq!(refused, [Some(FullLimit::Address), Some(FullLimit::Port)]);
         here.begin();
         assert!(!there.has_room(&second.limits) && other.has_room(&second.limits));
+        assert_eq!(first.reached_limit(), Some(3));
         second.leave(address("10.0.0.1"));
+        assert_eq!(first.reached_limit(), None);
         assert!(first.enter(address("10.0.0.2"), false).is_ok());
     }
 }

@@ -111,6 +111,15 @@ impl Admission {
         self.connections.load(Ordering::Relaxed)
     }
 
+    /// The limit of the process that leaves no room for another socket, if one does.
+    pub fn reached_limit(&self) -> Option<usize> {
+        let reached = |count: &AtomicUsize, limit: usize| {
+            (limit > 0 && count.load(Ordering::Relaxed) >= limit).then_some(limit)
+        };
+        reached(&self.connections, self.limits.connections)
+            .or_else(|| reached(&self.sockets, self.limits.sockets))
+    }
+
     /// The peers that may name the address of their clients.
     pub fn trusted_proxies(&self) -> &Networks {
         &self.limits.trusted_proxies

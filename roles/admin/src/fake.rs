@@ -161,6 +161,7 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         tls_expires_ms: None,
         history: None,
         listings: listing_memory(),
+        pressure: Default::default(),
         refused_settings: 0,
         sofa_format: rollcall_base::config::SofaFormat::V5,
         trust: None,

@@ -7,6 +7,7 @@
 mod cluster;
 mod config_store;
 mod links;
+mod pressure;
 #[cfg(test)]
 mod reference;
 
@@ -49,6 +50,7 @@ pub(crate) fn exposition(
     fault_metrics(&mut text, &faults::all(inputs));
     settings_metrics(&mut text, facts);
     config_store::write(&mut text, facts.configs);
+    pressure::write(&mut text, facts.pressure);
     refusal_metrics(&mut text, guard);
     if let Some(cluster) = &facts.cluster {
         links::write(&mut text, cluster.link_table());
@@ -316,6 +318,7 @@ mod tests {
             tls_expires_ms: None,
             history: None,
             listings: crate::fake::listing_memory(),
+            pressure: Default::default(),
             refused_settings: 0,
             sofa_format: rollcall_base::config::SofaFormat::V5,
             trust: None,

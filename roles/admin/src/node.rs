@@ -24,6 +24,7 @@ use rollcall_core::meta::membership::{AbsentNode, UnhealthyNode};
 use rollcall_core::meta::state::OversizedSetting;
 use rollcall_core::meta::{AppliedCommand, MetaCommand, MetaRefusal, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, Name, NodeId};
+use rollcall_core::pressure::NodePressure;
 use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_core::support::listing_memory::ListingMemory;
 use rollcall_io::links::LinkEndpoint;
@@ -206,6 +207,8 @@ pub struct NodeFacts {
     pub history: Option<HistoryStore>,
     /// The memory for responses that list much of the registry.
     pub listings: Arc<ListingMemory>,
+    /// What limits the node at present. It does not affect health.
+    pub pressure: NodePressure,
 }
 
 /// The size of the configuration store, and the writes through this node by result.

@@ -52,7 +52,8 @@ impl AdminPeerQuery {
     /// The lowest link protocol that has this query.
     pub fn protocol(&self) -> u8 {
         match self {
-            Self::Overrides(OverrideQuery::ReplicatedPublishers(..)) => 9,
+            Self::Overrides(OverrideQuery::ReplicatedPublishers(..))
+            | Self::Console(Survey::Pressure) => 9,
             Self::Console(Survey::Listeners(_)) => 8,
             Self::Catalog(CatalogPeerQuery::Names(_)) => 7,
             Self::Overrides(_) => 3,
@@ -175,6 +176,8 @@ pub enum Survey {
     Health(Vec<DataInfoId>),
     /// The listeners of a configuration entry.
     Listeners(ConfigKey),
+    /// What limits the node at present.
+    Pressure,
 }
 
 /// Selects a page of services.

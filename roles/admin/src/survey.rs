@@ -11,6 +11,7 @@ pub(super) mod health;
 pub(super) mod listeners;
 pub(super) mod listing;
 pub(super) mod load;
+pub(super) mod pressure;
 pub(super) mod registration;
 pub(super) mod scan;
 pub(super) mod service;
@@ -57,6 +58,7 @@ pub(crate) async fn answer(node: &dyn AdminNode, survey: &Survey) -> Option<Vec<
         Survey::Listeners(key) => {
             serde_json::to_vec(&listeners::local_listeners(node, key).await.ok()?)
         }
+        Survey::Pressure => serde_json::to_vec(&node.facts().pressure),
         Survey::Load => serde_json::to_vec(&NodeLoad::local(node).await.ok()?),
     };
     json.ok()

@@ -9,6 +9,7 @@ mod health;
 mod meta;
 mod nacos;
 mod peers;
+mod pressure;
 mod requests;
 mod rollback;
 mod session;

@@ -45,6 +45,9 @@ pub struct ClusterStatus {
     /// The configuration warnings of the queried node. They are not faults.
     #[serde(default)]
     warnings: Vec<String>,
+    /// What limits the nodes at present. These are not faults either.
+    #[serde(default)]
+    overload: Vec<String>,
     #[serde(default)]
     slots: Option<SlotStatus>,
     pub(crate) nodes: Vec<NodeStatus>,
@@ -322,6 +325,11 @@ impl ClusterStatus {
         let mut lines = vec![self.cluster_line()];
         lines.extend(self.slots.as_ref().map(SlotStatus::line));
         lines.extend(self.queried_node_lines());
+        lines.extend(
+            self.overload
+                .iter()
+                .map(|notice| format!("Overload: {notice}")),
+        );
         let head = [
             "ID",
             "NAME",

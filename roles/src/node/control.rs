@@ -10,6 +10,7 @@ mod config_writes;
 mod core_health;
 mod core_requests;
 mod logins;
+mod pressure;
 mod stored_writes;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -42,6 +43,7 @@ use stored_writes::StoredWrites;
 
 pub(crate) use admin_node::initial_facts;
 pub(crate) use cluster_ports::STANDALONE_NODE;
+pub(crate) use pressure::PressureWatch;
 
 /// How often a stopping node checks on its cluster, whose changes do not wake the main loop.
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -63,6 +65,7 @@ pub(crate) struct Control {
     /// The time over which a stopping node closes its client connections.
     drain: Duration,
     core_health: RefCell<CoreHealth>,
+    pressure: RefCell<PressureWatch>,
     checked_at: Cell<Instant>,
     /// When the cores were last probed for systemd's watchdog.
     probed_at: Cell<Instant>,
@@ -87,12 +90,14 @@ impl Control {
         drain: Duration,
         tls: Rc<NodeTls>,
         listeners: Rc<[SocketAddr]>,
+        pressure: PressureWatch,
     ) -> Rc<Self> {
         Rc::new(Self {
             cores,
             settings: Rc::new(settings),
             phase: Cell::new(facts.phase),
             core_health: RefCell::new(CoreHealth::new(facts.cores)),
+            pressure: RefCell::new(pressure),
             checked_at: Cell::default(),
             facts,
             drain,
@@ -299,6 +304,9 @@ impl Control {
             return;
         }
         self.checked_at.set(now);
+        self.pressure
+            .borrow_mut()
+            .check(now, self.core_health.borrow().load());
         if let Some(member) = self.member.get() {
             return member.set_status(self.local_warnings());
         }

@@ -33,6 +33,8 @@ pub(crate) struct BoundPorts {
     /// Hands connections from the admin port to the cores, which serve the `/v1` API, if the node
     /// serves clients.
     pub(crate) client_handoff: Option<HandoffChannel>,
+    /// The connection limits and counts of HTTP clients.
+    pub(crate) http_capacity: HttpCapacity,
     /// The listeners for peer links; `None` on a standalone node.
     pub(crate) links: Option<Vec<TcpListener>>,
     /// The TLS configuration of the ports.
@@ -96,7 +98,6 @@ impl BoundPorts {
         let prepare =
             |port: HttpListener| port.with_tls(tls.nacos_http()).with_admission(&admission);
         let dns_addresses = dns.iter().map(|bound| ("dns", bound.streams.address));
-        let other_listeners = addresses.chain(dns_addresses).collect();
         let nacos_http = transpose(nacos_http, cores)
             .into_iter()
             .zip(from_admin_port);
@@ -106,7 +107,7 @@ impl BoundPorts {
             capacity: capacity.clone(),
         });
         Ok(Self {
-            other_listeners,
+            other_listeners: addresses.chain(dns_addresses).collect(),
             bolt: bolt.iter().map(|bound| bound.address).collect(),
             clients: by_core(bolt, cores)
                 .into_iter()
@@ -120,6 +121,7 @@ impl BoundPorts {
                 .collect(),
             http,
             tls,
+            http_capacity: capacity,
             client_handoff: Some(client_handoff),
             links: links.map(|bound| by_core(bound, 1).into_iter().flatten().collect()),
         })

@@ -21,7 +21,8 @@ use serde_json::{Value, json};
 use super::{ApiCall, health, meta, voter_list};
 use crate::faults::{HealthInputs, NodeLine};
 use crate::node::split_refusal;
-use crate::node::{AdminNode, ClusterFacts};
+use crate::node::{AdminNode, ClusterFacts, NodeFacts};
+use crate::survey::pressure::ClusterPressure;
 use crate::{faults, gather, settings};
 
 /// `/api/cluster`: the nodes, the leader, and the counts of each node that responds. Ids are
@@ -30,39 +31,36 @@ pub(crate) async fn show(node: &dyn AdminNode) -> HttpResponse {
     let facts = node.facts();
     let is_ready = health::unready_reason(&facts).is_none();
     let troubles = faults::own_reasons(&facts);
-    let faults_of = |cluster: Option<&ClusterFacts>, silent: &[NodeId]| -> Vec<String> {
-        let all = faults::all(HealthInputs {
-            facts: &facts,
-            cluster,
-            is_push_stopped: node.meta().is_push_stopped(),
-            silent,
-        });
-        all.into_iter().map(|fault| fault.text).collect()
-    };
+    let pressure = ClusterPressure::gather(node);
     let Some(cluster) = node.cluster() else {
-        let (counts, faults) = (gather::counts(node).await.ok(), faults_of(None, &[]));
-        let release = facts.release;
+        let (counts, faults) = (
+            gather::counts(node).await.ok(),
+            fault_texts(node, &facts, None, &[]),
+        );
+        let (release, overload) = (facts.release, pressure.await.notices);
         let standalone = json!({
             "cluster": null, "ready": is_ready, "troubles": troubles, "healthy": faults.is_empty(), "faults": faults,
-            "runtime": facts.runtime, "warnings": &*facts.warnings,
+            "runtime": facts.runtime, "warnings": &*facts.warnings, "overload": overload,
             "nodes": [{
                 "state": faults::own_state(&facts), "version": release.version, "commit": release.commit,
-                "roles": facts.roles.to_string(), "counts": counts.map(counts_json),
+                "roles": facts.roles.to_string(), "counts": counts.map(counts_json), "pressure": facts.pressure,
             }],
         });
         return reply::json(&standalone);
     };
     let (counts, silent) = gather::member_counts(node, &cluster).await;
+    let pressure = pressure.await;
     let (mut nodes, mut absent) = (Vec::new(), Vec::new());
     for line in faults::node_lines(&facts, &cluster, &silent) {
-        let entry = entry(&line, counts.get(&line.node.id), &cluster);
+        let mut entry = entry(&line, counts.get(&line.node.id), &cluster);
+        entry["pressure"] = json!(pressure.by_node.get(&line.node.id));
         match line.absent_since_ms {
             None => nodes.push(entry),
             Some(_) => absent.push(entry),
         }
     }
     let unhealthy = faults::unhealthy_nodes(&facts, &cluster);
-    let mut all_faults = faults_of(Some(&cluster), &silent);
+    let mut all_faults = fault_texts(node, &facts, Some(&cluster), &silent);
     all_faults.extend(stopped_voters(node, &cluster, &silent).await);
     reply::json(&json!({
         "cluster": cluster.name,
@@ -82,6 +80,7 @@ pub(crate) async fn show(node: &dyn AdminNode) -> HttpResponse {
         "faults": all_faults,
         "runtime": facts.runtime,
         "warnings": &*facts.warnings,
+        "overload": pressure.notices,
         "slots": cluster.slots.as_ref().map(|slots| json!({
             "count": slots.count, "moving": slots.moving, "incomplete": slots.incomplete,
             "notLevel": slots.out_of_sync, "short": slots.under_replicated, "copies": slots.replica_count,
@@ -90,6 +89,21 @@ pub(crate) async fn show(node: &dyn AdminNode) -> HttpResponse {
         "nodes": nodes,
         "absent": absent,
     }))
+}
+
+fn fault_texts(
+    node: &dyn AdminNode,
+    facts: &NodeFacts,
+    cluster: Option<&ClusterFacts>,
+    silent: &[NodeId],
+) -> Vec<String> {
+    let all = faults::all(HealthInputs {
+        facts,
+        cluster,
+        is_push_stopped: node.meta().is_push_stopped(),
+        silent,
+    });
+    all.into_iter().map(|fault| fault.text).collect()
 }
 
 /// One fault for each voter that has stopped without being recorded, as under a leader of an earlier

@@ -11,7 +11,7 @@ use serde_json::to_vec;
 use super::session_nodes::{self, ClientServices};
 use super::{data, nacos, nodes, services, session, voter_list};
 use crate::node::AdminNode;
-use crate::peer_query::{AdminPeerQuery, HistoryQuery, OperatorQuery};
+use crate::peer_query::{AdminPeerQuery, HistoryQuery, OperatorQuery, Survey};
 use crate::{catalog, history, overrides, survey};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,6 +22,7 @@ pub fn timeout(query: &AdminPeerQuery) -> Duration {
         AdminPeerQuery::History(HistoryQuery::Search(_)) => {
             TIMEOUT + limits::history_query_timeout(limits::HISTORY_BYTES_MAX)
         }
+        AdminPeerQuery::Console(Survey::Pressure) => limits::PRESSURE_QUERY_TIMEOUT,
         _ => TIMEOUT,
     }
 }

@@ -15,6 +15,7 @@ use crate::endpoint::console_path;
 use crate::faults::{self, HealthInputs};
 use crate::gather::{member_counts, stats};
 use crate::node::{ClusterFacts, NodeFacts, NodePhase};
+use crate::survey::pressure::ClusterPressure;
 
 /// Selects the latency histogram of one stage.
 pub(crate) type StageHistogram = fn(&Stats) -> &Histogram;
@@ -33,10 +34,12 @@ pub const STAGES: [(&str, StageHistogram); 5] = [
 pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
     let facts = context.node.facts();
     let cluster = context.node.cluster();
+    let pressure = ClusterPressure::gather(context.node);
     let (counts, silent) = match &cluster {
         Some(cluster) => member_counts(context.node, cluster).await,
         None => Default::default(),
     };
+    let pressure = pressure.await;
     // A starting node has no counters yet.
     let stats = stats(context.node).await.ok();
     let stats = stats.map(|cores| sum(&cores));
@@ -47,7 +50,8 @@ pub(crate) async fn page(context: &PageContext<'_>) -> Markup {
         h1.unseen { "Overview" }
         (parts::live(3, html! {
             (health(context, &facts, cluster.as_ref(), &silent))
-            (warnings(&facts.warnings))
+            (warnings("Overload", &pressure.notices))
+            (warnings("Configuration warnings", &facts.warnings))
             @if let Some(stats) = &stats { (tiles(context, stats, &counts)) }
             (plot::recent_load(&context.history.borrow(), now.as_ref()))
             @if let Some(cluster) = &cluster { (cluster::show(context, cluster, &counts, &silent)) }
@@ -97,10 +101,10 @@ fn health(
     } }
 }
 
-/// A banner with the configuration warnings of this node, if it has any.
-fn warnings(warnings: &[String]) -> Markup {
+/// A banner with warnings that are no faults, if there are any.
+fn warnings(title: &str, warnings: &[String]) -> Markup {
     html! { @if !warnings.is_empty() { section.warnings {
-        h2 { "Configuration warnings" }
+        h2 { (title) }
         ul { @for warning in warnings { li { (warning) } } }
     } } }
 }

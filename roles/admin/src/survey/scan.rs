@@ -2,9 +2,8 @@
 
 mod page;
 
-use std::sync::Arc;
-
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::NodeRecord;

@@ -24,6 +24,7 @@ use rollcall_core::meta::config::{
 use rollcall_core::meta::membership::Problem;
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
+use rollcall_core::pressure::NodePressure;
 use rollcall_core::query::{AdminCommand, CoreCounts, Query, QueryResult};
 use rollcall_core::support::listing_memory::ListingMemory;
 use rollcall_io::clock::Clock;
@@ -69,6 +70,7 @@ impl admin::AdminNode for Control {
             refused_settings: self.refused_settings.get(),
             configs: self.settings.config_facts(),
             tls_expires_ms: self.tls.expires_at_ms(),
+            pressure: self.pressure.borrow().report(),
             ..self.facts.clone()
         }
     }
@@ -305,5 +307,6 @@ pub(crate) fn initial_facts(
         tls_expires_ms: None,
         history,
         listings,
+        pressure: NodePressure::default(),
     }
 }

@@ -79,6 +79,10 @@ impl Worker {
         self.frontends.apis.gateway.add_config_stats(&mut stats);
         self.frontends.apis.gateway.count_connections(&mut stats);
         stats.memory_connections += self.frontends.apis.gateway.memory_bytes() as u64;
+        let requests = self.frontends.apis.gateway.requests.borrow();
+        stats.add_admission(requests.counts(), requests.waiting_count());
+        stats.queue_waiting_bytes = requests.waiting_bytes() as u64;
+        stats.memory_buffers += stats.queue_waiting_bytes;
         stats.nacos_refused = self.frontends.apis.gateway.refused();
         if let Some(dns) = &self.frontends.dns {
             dns.add_stats(&mut stats);
