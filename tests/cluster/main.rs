@@ -9,6 +9,7 @@ extern crate rollcall_tests;
 mod access;
 mod access_warnings;
 mod admin_ports;
+mod admission;
 mod bad_input;
 mod balance;
 mod big_lists;

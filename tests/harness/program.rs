@@ -440,6 +440,18 @@ impl Rollcall {
             .unwrap_or_else(|error| panic!("{name} {value}: {error}"))
     }
 
+    /// The sum of a metric over all its labels. Waits for it, because a node with a stalled core omits its totals.
+    pub fn metric_sum(&self, name: &str) -> u64 {
+        crate::wait_for(&format!("the node reports {name}"), || {
+            let text = http::try_get(self.addresses.data, "/metrics", WAIT_TIMEOUT)?.body;
+            let series = text.lines().filter_map(|line| line.strip_prefix(name));
+            series
+                .filter(|rest| rest.starts_with([' ', '{']))
+                .filter_map(|rest| rest.rsplit(' ').next()?.parse::<u64>().ok())
+                .reduce(|sum, value| sum + value)
+        })
+    }
+
     /// Connects a raw client.
     pub fn client(&self) -> RawClient {
         RawClient::connect(self.addresses.bolt)

@@ -1,4 +1,4 @@
-//! Stalls one data core of a node, while its other threads keep running.
+//! Stalls one data core or another thread of a node, while its other threads keep running.
 //!
 //! A signal stops a whole process, so this uses ptrace, which a parent may do without privileges.
 
@@ -8,7 +8,7 @@ use nix::unistd::Pid;
 
 use crate::Rollcall;
 
-/// A stalled core. It resumes when this is dropped, which must happen on the same thread, and
+/// A stalled core or thread. It resumes when this is dropped, which must happen on the same thread, and
 /// before the node is killed.
 #[derive(Debug)]
 pub struct StalledCore(Vec<Pid>);
@@ -16,12 +16,17 @@ pub struct StalledCore(Vec<Pid>);
 impl StalledCore {
     /// Stops the threads of a core.
     pub fn of(node: &Rollcall, core: usize) -> Self {
+        Self::of_thread(node, &format!("core-{core}"))
+    }
+
+    /// Stops the threads with this name.
+    pub fn of_thread(node: &Rollcall, wanted: &str) -> Self {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", node.pid()));
         let mut stalled = Self(Vec::new());
         for task in tasks.expect("a running node").flatten() {
             let name = std::fs::read_to_string(task.path().join("comm")).unwrap_or_default();
             // A runtime may append a number to the name.
-            if !format!("{}-", name.trim()).starts_with(&format!("core-{core}-")) {
+            if !format!("{}-", name.trim()).starts_with(&format!("{wanted}-")) {
                 continue;
             }
             let id = task.file_name().to_string_lossy().parse();
@@ -31,7 +36,7 @@ impl StalledCore {
             ptrace::interrupt(thread).expect("a traced thread");
             waitpid(thread, Some(WaitPidFlag::__WALL)).expect("a traced thread");
         }
-        assert!(!stalled.0.is_empty(), "core {core} has no thread");
+        assert!(!stalled.0.is_empty(), "no thread is named {wanted}");
         stalled
     }
 }
