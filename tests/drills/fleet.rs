@@ -25,15 +25,21 @@ use site::Site;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a change may take to reach every application. HTTP SDKs poll every 10 s, and a lost long poll takes them 45 s.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(50);
+/// Go 2.2 repeats its config listeners every five minutes, and not when it reconnects.
+pub(crate) const LISTENER_LAG_MAX: Duration = Duration::from_secs(5 * 60 + 30);
 
 /// A named event, which ends by verifying the fleet.
 pub(crate) type Step = (&'static str, fn(&mut Fleet));
 
-/// Runs the steps that `ROLLCALL_DRILL_STEPS` names, or all. Prints the report, and fails if it has a violation.
+/// Runs the steps that `ROLLCALL_DRILL_STEPS` names, or all. The nodes balance their clients early.
 pub(crate) fn run(steps: &[Step]) {
-    let steps = selected(steps);
-    let mut fleet = Fleet::start();
-    for (name, step) in steps {
+    run_with(&[("session.balance_after_ms", "30000")], &selected(steps));
+}
+
+/// Runs the steps on nodes with these settings. Prints the report, and fails if it has a violation.
+pub(crate) fn run_with(settings: &[(&'static str, &str)], steps: &[Step]) {
+    let mut fleet = Fleet::start(settings);
+    for &(name, step) in steps {
         fleet.restart_broken_applications();
         fleet.report.begin(name);
         step(&mut fleet);
@@ -66,7 +72,7 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    fn start() -> Self {
+    fn start(settings: &[(&'static str, &str)]) -> Self {
         // This builds the drivers, which is impossible from inside the virtual network.
         for sdk in &SDKS {
             sdk.kind.command();
@@ -75,7 +81,7 @@ impl Fleet {
         report.begin("start");
         let mut fleet = Self {
             applications: Vec::new(),
-            site: Site::start(report.folder()),
+            site: Site::start(report.folder(), settings),
             report,
             expected: Expectations::default(),
             broken: BTreeSet::new(),
@@ -192,12 +198,17 @@ impl Fleet {
         false
     }
 
-    /// Changes every service and the settings, and checks that each application sees that and can still register.
-    pub(crate) fn verify(&mut self) {
+    /// Changes every service and the settings.
+    pub(crate) fn change_everything(&mut self) {
         self.report.note("changing every service and the settings");
         let round = self.expected.begin_round();
         self.site.replace_marker(round);
         self.site.publish_settings(round);
+    }
+
+    /// Changes every service and the settings, and checks that each application sees that and can still register.
+    pub(crate) fn verify(&mut self) {
+        self.change_everything();
         self.watch_until(CHANGE_TIMEOUT, |it| it.current_violations().is_empty());
         let violations = self.current_violations();
         self.broken.extend(violations.iter().map(|it| it.sdk));

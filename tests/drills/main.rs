@@ -2,5 +2,6 @@
 #![forbid(unsafe_code)]
 
 mod fleet;
+mod overload;
 mod persistent;
 mod sdks;

@@ -8,7 +8,7 @@ use rollcall_tests::{ClientKind, Rollcall};
 
 use crate::fleet::catalog::{FORBIDDEN_SERVICE, STRICT_GATEWAY, VICTIM};
 use crate::fleet::checks::check_allowed_call;
-use crate::fleet::{self, Fleet, Violation};
+use crate::fleet::{self, Fleet, LISTENER_LAG_MAX, Violation};
 
 /// Outlasts the usual grace period, so that a provider that has not registered again leaves the lists within its step.
 const RECOVERY: Duration = Duration::from_secs(50);
@@ -20,8 +20,6 @@ const OBSERVATION: Duration = Duration::from_secs(20);
 const DOWNTIME: Duration = Duration::from_secs(12);
 /// The time for which restored publishers stay listed, and one poll of an HTTP SDK.
 const REMOVAL_AFTER_RESTART: Duration = Duration::from_secs(40 + 15);
-/// Go 2.2 repeats its config listeners every five minutes, and not when it reconnects.
-const LISTENER_LAG_MAX: Duration = Duration::from_secs(5 * 60 + 30);
 const BOLT_CONNECTIONS: &str = r#"rollcall_connections_by_protocol{protocol="bolt"}"#;
 const BALANCING_TIMEOUT: Duration = Duration::from_secs(150);
 /// The Rust SDK warns of each service that needs no refresh.

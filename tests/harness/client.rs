@@ -392,6 +392,11 @@ impl SimClient {
         self.process.wait().expect("a child process");
     }
 
+    /// The process id.
+    pub fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
     /// Suspends the process. Its connection stays open but silent.
     pub fn freeze(&self) {
         freeze(self.process.id());

@@ -31,12 +31,14 @@ pub const WINDOW_UPDATE: u8 = 8;
 pub const END_STREAM: u8 = 1;
 /// The flag of the last frame of a header block.
 pub const END_HEADERS: u8 = 4;
-const ACK: u8 = 1;
+/// The flag of the response to settings or to a ping.
+pub const ACK: u8 = 1;
 const FRAME_BYTES_MAX: usize = 16_384;
-const WINDOW_DEFAULT: u32 = 65_535;
+/// The window of a new connection.
+pub const WINDOW_DEFAULT: u32 = 65_535;
 const WINDOW_MAX: u32 = (1 << 31) - 1;
 /// The stream on which the server sends requests.
-const PUSH_STREAM: u32 = 1;
+pub const PUSH_STREAM: u32 = 1;
 
 /// One connection. It closes on drop.
 #[derive(Debug)]
@@ -100,11 +102,7 @@ impl NacosGrpcClient {
         let socket = TcpStream::connect(server).ok()?;
         socket.set_nodelay(true).expect("a socket");
         let writer = Writer(Arc::new(Mutex::new(socket.try_clone().expect("a socket"))));
-        let initial_window = [&[0, 4][..], &WINDOW_MAX.to_be_bytes()].concat();
-        let increment = (WINDOW_MAX - WINDOW_DEFAULT).to_be_bytes();
-        writer.send(PREFACE);
-        writer.send(&frame(SETTINGS, 0, 0, &initial_window));
-        writer.send(&frame(WINDOW_UPDATE, 0, 0, &increment));
+        writer.send(&preface_with_open_windows());
         let (response_sender, responses) = mpsc::channel();
         let (push_sender, pushes) = mpsc::channel();
         let (reset_sender, resets) = mpsc::channel();
@@ -321,6 +319,18 @@ impl Reader {
             let _ = self.pushes.send(list);
         }
     }
+}
+
+/// The first bytes of a client that never has to grant more window.
+pub fn preface_with_open_windows() -> Vec<u8> {
+    let initial_window = [&[0, 4][..], &WINDOW_MAX.to_be_bytes()].concat();
+    let increment = (WINDOW_MAX - WINDOW_DEFAULT).to_be_bytes();
+    [
+        PREFACE,
+        &frame(SETTINGS, 0, 0, &initial_window),
+        &frame(WINDOW_UPDATE, 0, 0, &increment),
+    ]
+    .concat()
 }
 
 /// An HTTP/2 frame.

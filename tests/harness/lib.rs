@@ -18,6 +18,7 @@ pub mod config;
 pub mod container;
 mod context;
 pub mod cpu;
+pub mod cpu_quota;
 pub mod dns;
 pub mod drivers;
 mod epoll_tier;

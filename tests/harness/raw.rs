@@ -399,7 +399,8 @@ impl RawClient {
     }
 }
 
-fn acknowledgement(push: &Frame, success: bool) -> Frame {
+/// The response to a push.
+pub fn acknowledgement(push: &Frame, success: bool) -> Frame {
     push.response(
         0,
         &messages::class("Result"),

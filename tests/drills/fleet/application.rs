@@ -104,6 +104,18 @@ impl Application {
         self.client.try_command("publish", fields)
     }
 
+    /// Stores a config entry. The error is the SDK's.
+    pub(crate) fn publish_config(&mut self, data_id: &str, content: &str) -> Result<(), String> {
+        self.client.try_command(
+            "publish_config",
+            json!({"dataId": data_id, "value": content, "casMd5": null}),
+        )
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.client.pid()
+    }
+
     /// Takes the lists that have arrived, with their services.
     pub(super) fn receive_lists(&mut self) -> Vec<(&'static str, List)> {
         let mut received = Vec::new();

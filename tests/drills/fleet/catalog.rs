@@ -41,7 +41,7 @@ pub(super) fn all_sdks() -> impl Iterator<Item = &'static Sdk> {
 /// Services that need a login once keys exist. The gateway calls them.
 pub(super) const PROTECTED_SERVICES: &[&str] = SERVICES.split_at(4).0;
 /// Services that the key `anonymous` may use, because a SOFARegistry client cannot have a password. They also have persistent instances.
-pub(super) const OPEN_SERVICES: &[&str] = SERVICES.split_at(4).1;
+pub(crate) const OPEN_SERVICES: &[&str] = SERVICES.split_at(4).1;
 pub(super) const SERVICES: &[&str] = &[
     "shop-cart",
     "shop-orders",
@@ -55,7 +55,7 @@ pub(super) const SCRATCH_SERVICE: &str = "shop-scratch";
 /// A service that no key may publish.
 pub(crate) const FORBIDDEN_SERVICE: &str = "forbidden";
 /// The config entry, or persistent data, that every application listens to. Its content is the number of the round.
-pub(super) const SETTINGS: &str = "settings";
+pub(crate) const SETTINGS: &str = "settings";
 /// The password of every application.
 pub(crate) const PASSWORD: &str = "the-password-of-the-fleet";
 
@@ -65,6 +65,14 @@ pub(super) const BACKEND_PORT: u16 = 8080;
 impl Sdk {
     const fn new(number: u8, name: &'static str, kind: ClientKind) -> Self {
         Self { name, kind, number }
+    }
+
+    /// Whether it keeps a Bolt or gRPC connection. The other SDKs use HTTP.
+    pub(crate) fn stays_connected(&self) -> bool {
+        !matches!(
+            self.kind,
+            ClientKind::Nacos("1.4.8") | ClientKind::NacosGo1 | ClientKind::NacosNode
+        )
     }
 
     pub(super) fn address(&self) -> String {

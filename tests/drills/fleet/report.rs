@@ -95,7 +95,7 @@ impl Report {
         );
     }
 
-    pub(super) fn add(&mut self, violations: impl IntoIterator<Item = Violation>) {
+    pub(crate) fn add(&mut self, violations: impl IntoIterator<Item = Violation>) {
         for Violation { sdk, what, detail } in violations {
             let row = self.row();
             let now = row.start.elapsed();

@@ -36,7 +36,7 @@ pub(crate) struct Site {
 
 impl Site {
     /// Starts a cluster without keys, which has a backup of earlier keys with the fleet's names and password.
-    pub(super) fn start(folder: &Path) -> Self {
+    pub(super) fn start(folder: &Path, settings: &[(&'static str, &str)]) -> Self {
         write_new_boot_id(folder);
         let mut network = Network::of(3);
         for host in &mut network.hosts {
@@ -46,8 +46,10 @@ impl Site {
         let cluster = Cluster::on(&network)
             .full_size()
             .set("admin.token", ADMIN_TOKEN)
-            .set("nacos.probe_networks", Network::TEST_IP)
-            .set("session.balance_after_ms", 30_000);
+            .set("nacos.probe_networks", Network::TEST_IP);
+        let cluster = settings
+            .iter()
+            .fold(cluster, |it, &(key, value)| it.set(key, value));
         let nodes = cluster.start_all_with(|index, options| {
             let ip = network.hosts[index].ip;
             options
