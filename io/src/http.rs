@@ -14,6 +14,7 @@ mod exchange;
 mod handoff;
 mod head;
 mod long_target;
+mod pacing;
 mod permits;
 mod proxied;
 mod refusal;
@@ -101,6 +102,15 @@ pub trait HttpService: 'static {
         false
     }
 
+    /// Returns what a complete request must wait for, if it may not start at once.
+    fn queue<'a>(
+        &'a self,
+        _context: &'a Self::Context,
+        _request: &HttpRequest,
+    ) -> Option<QueuedRequest<'a>> {
+        None
+    }
+
     /// Responds to an admitted request.
     fn answer(
         &self,
@@ -117,6 +127,10 @@ pub trait HttpService: 'static {
 
 /// What a request waits for before it is examined.
 pub type Preparation = std::pin::Pin<Box<dyn Future<Output = ()>>>;
+
+/// The wait of a request for its turn. An error is the response that refuses it.
+pub type QueuedRequest<'a> =
+    std::pin::Pin<Box<dyn Future<Output = Result<(), Box<HttpResponse>>> + 'a>>;
 
 /// Marks the extensions of a head that came through TLS.
 #[derive(Clone, Copy, Debug)]
@@ -217,6 +231,11 @@ impl HttpServer {
     /// The number of open connections.
     pub fn connections(&self) -> usize {
         self.shared.permits.len()
+    }
+
+    /// The longest time for which a ready connection has been waiting to run.
+    pub fn lag(&self) -> Duration {
+        self.shared.permits.pacer.lag()
     }
 
     /// Stops gracefully: accepts no more connections, closes idle ones, and lets requests in

@@ -93,7 +93,7 @@ pub const NACOS_HEARTBEAT_EXPIRY: Duration = Duration::from_secs(30);
 /// Upper bound for the heartbeat expiry that an instance's metadata may set.
 pub const NACOS_HEARTBEAT_EXPIRY_MAX: Duration = Duration::from_secs(3_600);
 /// Timeout for a request forwarded to the node responsible for an HTTP client. After it, the
-/// forwarding node handles the request itself.
+/// forwarding node handles the request itself, unless its links show that the other node is alive.
 pub const NACOS_FORWARD_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// How long a node that asks its clients to move answers their repeated HTTP requests with 503.
 /// Covers two Nacos heartbeats.
@@ -155,6 +155,12 @@ pub const HTTP_CONNECTIONS_PER_ADDRESS_MAX: usize = 128;
 pub const HTTP_ORDINARY_MAX: usize = 192;
 /// Maximum number of concurrent ordinary requests per HTTP port and address.
 pub const HTTP_ORDINARY_PER_ADDRESS_MAX: usize = 96;
+/// Number of ready HTTP connections that run before the event loop and the links do.
+pub const HTTP_BATCH_MIN: usize = 48;
+/// That number grows up to this while those tasks take longer than the connections.
+pub const HTTP_BATCH_MAX: usize = 4_096;
+/// A connection's wait for a busy executor does not count toward its timeouts if it is this long.
+pub const HTTP_EXCUSED_WAIT_MIN: Duration = Duration::from_millis(10);
 /// Maximum number of HTTP connections being handed to one server of a node. A further one is offered
 /// to the next server, or refused.
 pub const HTTP_HANDOFFS_MAX: usize = 1_024;

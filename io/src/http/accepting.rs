@@ -107,14 +107,18 @@ pub(super) struct Acceptor {
 impl Acceptor {
     /// Accepts until the server stops. The pending accept is never dropped.
     pub(super) async fn run<S: HttpService>(self, permits: &Rc<HttpPermits>, service: &Rc<S>) {
-        let mut has_failed = false;
+        let (mut has_failed, mut accepted) = (false, 0);
         while !permits.is_stopping() {
             match self.listener.accept().await {
                 Ok(stream) => {
                     has_failed = false;
-                    self.on_accepted(stream, permits, service);
-                    // Let an evicted connection release its descriptor before accepting the next.
-                    runtime::yield_to_io().await;
+                    accepted += 1;
+                    // Near a limit, an evicted connection must release its descriptor before the next accept.
+                    let has_room = self.on_accepted(stream, permits, service);
+                    if !has_room || accepted >= permits.pacer.batch_size() {
+                        accepted = 0;
+                        runtime::yield_to_io().await;
+                    }
                 }
                 Err(_) if permits.is_stopping() => break,
                 Err(error) => {
@@ -129,15 +133,16 @@ impl Acceptor {
         }
     }
 
+    /// Returns whether the port has room for more connections like this one.
     fn on_accepted<S: HttpService>(
         &self,
         stream: TcpStream,
         permits: &Rc<HttpPermits>,
         service: &Rc<S>,
-    ) {
+    ) -> bool {
         // Both fail only if the client has already disconnected.
         let (Ok(peer), Ok(local)) = (stream.peer_addr(), stream.local_addr()) else {
-            return;
+            return true;
         };
         let peer = canonical(peer);
         match self.admit(peer, canonical(local), permits) {
@@ -150,6 +155,7 @@ impl Acceptor {
                 refusal.send_and_shut_down(&stream);
             }
         }
+        permits.has_spare_room(peer.ip())
     }
 
     fn admit(

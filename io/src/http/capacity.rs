@@ -166,6 +166,18 @@ impl HttpCapacity {
         Ok(self.add(&mut connections, to))
     }
 
+    /// How many more connections an address can open.
+    pub(super) fn room_for(&self, address: AddressKey) -> usize {
+        let connections = self.connections();
+        let of_address = connections.by_address.get(&address).map_or(0, |it| it.open);
+        let in_port = self.limits.connections.saturating_sub(connections.open);
+        in_port.min(
+            self.limits
+                .connections_per_address
+                .saturating_sub(of_address),
+        )
+    }
+
     pub(super) fn leave(&self, address: AddressKey) {
         self.connections().remove(address);
     }

@@ -7,15 +7,15 @@ use std::net::Shutdown;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
-use std::time::Duration;
+use std::task::{Poll, ready};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_io::AsyncRead;
 use hyper::StatusCode;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use rollcall_core::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
+use rollcall_core::limits::{ADMISSION_WAIT_MAX, HTTP_HEAD_BYTES_MAX, HTTP_HEADERS_MAX};
 use rollcall_core::protocol::proxy::{ProxyHeaderError, ProxyHeaderReader};
 
 use super::exchange::{Departure, Exchanges};
@@ -24,7 +24,9 @@ use super::long_target::LongTarget;
 use super::permits::{HttpPermit, StopMode};
 use super::refusal::Cutoff;
 use super::timeouts::{Ending, TimeoutWatch};
-use super::transport::{ConnectionOrigin, HttpPhase, HttpStream, HttpTransport, PeerKind};
+use super::transport::{
+    ConnectionOrigin, HttpPhase, HttpStream, HttpTransport, PeerKind, is_abandoned,
+};
 use super::{Http2Connection, HttpLimits, HttpRefusal, HttpResponse, HttpService};
 use super::{proxied, streaming};
 use crate::runtime::{TcpStream, Timer};
@@ -180,7 +182,9 @@ async fn negotiate(
         }
     };
     let stream = match tls {
-        Some(tls) => within_head_timeout(negotiate_tls(stream, tls, &unread), permit).await?,
+        Some(tls) => {
+            within_head_timeout(negotiate_tls(stream, tls, &unread, permit), permit).await?
+        }
         None => HttpStream::Plain(stream),
     };
     Ok((stream, unread))
@@ -191,6 +195,7 @@ async fn negotiate_tls(
     stream: TcpStream,
     tls: &PortTls,
     unread: &[u8],
+    permit: &HttpPermit,
 ) -> Result<HttpStream, Option<HttpRefusal>> {
     let denied = |message: String| Some(HttpRefusal::new(StatusCode::FORBIDDEN, message));
     let mut first = [0];
@@ -206,6 +211,10 @@ async fn negotiate_tls(
             Ok(HttpStream::Plain(stream))
         };
     }
+    if is_abandoned(&stream) {
+        permit.permits().pacer.on_abandoned();
+        return Err(None);
+    }
     let accepted = tls.acceptor().accept(stream).await;
     let accepted = accepted.map_err(|it| denied(format!("the TLS handshake failed: {it}")))?;
     Ok(HttpStream::Tls(Box::new(accepted)))
@@ -217,13 +226,18 @@ async fn within_head_timeout<T>(
     permit: &HttpPermit,
 ) -> Result<T, Option<HttpRefusal>> {
     let mut handshake = pin!(handshake);
-    let mut timer = Timer::new(permit.limits().receive);
+    let (started, mut allowed) = (Instant::now(), permit.limits().receive);
+    let mut timer = Timer::new(allowed);
     poll_fn(|context| {
-        permit.register_waker(context.waker());
+        allowed += ready!(permit.poll_turn(context));
         if let Poll::Ready(accepted) = handshake.as_mut().poll(context) {
             return Poll::Ready(accepted);
         }
-        let is_late = Pin::new(&mut timer).poll(context).is_ready();
+        let mut is_late = false;
+        while !is_late && Pin::new(&mut timer).poll(context).is_ready() {
+            let left = allowed.saturating_sub(started.elapsed());
+            (is_late, timer) = (left.is_zero(), Timer::new(left));
+        }
         let cutoff = permit.progress.cutoff();
         if is_late || cutoff.is_some() || permit.permits().is_stopping() {
             Poll::Ready(Err(cutoff.map(HttpRefusal::from)))
@@ -299,10 +313,9 @@ async fn run_hyper<S: HttpService>(
     let mut is_shutting_down = false;
     let ended = |ending| ConnectionOutcome::of_ending(ending, transport);
     let end = poll_fn(|context| {
-        permit.register_waker(context.waker());
-        // The buffers of such a connection are gone, so hyper must not continue with them.
-        if let Some(cutoff) = progress.cutoff() {
-            return Poll::Ready(ended(Ending::Refused(cutoff)));
+        let waited = ready!(permit.poll_turn(context));
+        if let Some(ending) = ending_before_turn(transport, permit, waited) {
+            return Poll::Ready(ended(ending));
         }
         if permits.is_stopping() && !is_shutting_down {
             is_shutting_down = true;
@@ -344,6 +357,25 @@ async fn run_hyper<S: HttpService>(
         }
         end => end,
     }
+}
+
+/// Why hyper must not continue with a connection that has waited this long for its turn.
+fn ending_before_turn(
+    transport: &HttpTransport,
+    permit: &HttpPermit,
+    waited: Duration,
+) -> Option<Ending> {
+    let progress = &permit.progress;
+    // The buffers of such a connection are gone.
+    if let Some(cutoff) = progress.cutoff() {
+        return Some(Ending::Refused(cutoff));
+    }
+    let is_unread = || progress.is_idle() || progress.phase() == HttpPhase::Opened;
+    if waited >= ADMISSION_WAIT_MAX && is_unread() && transport.is_abandoned() {
+        permit.permits().pacer.on_abandoned();
+        return Some(Ending::Quiet("closed by the client while it waited"));
+    }
+    None
 }
 
 /// The refusal that hyper has sent for a head that it cannot parse.

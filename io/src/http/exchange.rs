@@ -112,13 +112,6 @@ impl<S: HttpService> Exchanges<'_, S> {
             }
         };
         let body = self.receive(&head, body).await?;
-        // The client may have repeated this change at another node, and made later ones that it would undo.
-        if !head.method.is_safe() && self.transport.is_abandoned() {
-            return Err(HttpRefusal::new(
-                StatusCode::REQUEST_TIMEOUT,
-                "the client closed the connection while its request was waiting",
-            ));
-        }
         let progress = &self.permit.progress;
         if !progress.begin_request(urgency, self.permit.limits()) {
             return Err(HttpRefusal::busy("too many HTTP requests at a time, retry"));
@@ -130,6 +123,18 @@ impl<S: HttpService> Exchanges<'_, S> {
             local: self.origin.local,
             is_tls,
         };
+        let has_waited = match self.service.queue(&context, &request) {
+            Some(queued) => match queued.await {
+                Ok(()) => true,
+                Err(refusal) => return Ok(*refusal),
+            },
+            None => false,
+        };
+        // The client may have repeated a change at another node, and made later ones that it would undo.
+        if (has_waited || !request.head.method.is_safe()) && self.transport.is_abandoned() {
+            let reason = "the client closed the connection while its request was waiting";
+            return Err(HttpRefusal::new(StatusCode::REQUEST_TIMEOUT, reason));
+        }
         Ok(self.service.answer(context, request).await)
     }
 

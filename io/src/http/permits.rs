@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
-use std::task::Waker;
+use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
@@ -21,6 +21,7 @@ use slab::Slab;
 
 use super::buffers::{BufferTotals, ConnectionBuffers};
 use super::capacity::{FullLimit, RequestCounts};
+use super::pacing::{HttpPacer, PacingTicket};
 use super::refusal::Cutoff;
 use super::transport::{HttpPhase, HttpProgress};
 use super::{HttpCapacity, HttpLimits, HttpRefusal};
@@ -34,6 +35,7 @@ pub(super) struct HttpPermits {
     open: RefCell<Slab<PermitEntry>>,
     buffers: Rc<BufferTotals>,
     account: BufferAccount,
+    pub(super) pacer: Rc<HttpPacer>,
 }
 
 /// How a server is being stopped.
@@ -111,6 +113,7 @@ impl HttpPermits {
             open: RefCell::default(),
             buffers: Rc::default(),
             account: BufferAccount::open(),
+            pacer: Rc::default(),
         });
         let reviewer = Rc::downgrade(&permits);
         permits.account.add_reviewer(reviewer);
@@ -159,8 +162,14 @@ impl HttpPermits {
         Ok(HttpPermit {
             permits: Rc::clone(self),
             key,
+            ticket: PacingTicket::default(),
             progress,
         })
+    }
+
+    /// Whether a batch of further connections from `peer` would evict none.
+    pub(super) fn has_spare_room(&self, peer: IpAddr) -> bool {
+        self.capacity.room_for(AddressKey::grouped(peer)) >= limits::HTTP_BATCH_MIN
     }
 
     /// Evicts connections until `enter` has counted one of `address`.
@@ -289,6 +298,7 @@ impl BufferReviewer for HttpPermits {
 pub(super) struct HttpPermit {
     permits: Rc<HttpPermits>,
     key: usize,
+    ticket: PacingTicket,
     pub(super) progress: Rc<HttpProgress>,
 }
 
@@ -312,6 +322,20 @@ impl HttpPermit {
             permits.open.borrow_mut()[self.key].address = to;
         }
         Ok(())
+    }
+
+    /// Ready when the connection may run, with the time that it has waited. One that must end does not wait.
+    pub(super) fn poll_turn(&self, context: &Context<'_>) -> Poll<Duration> {
+        self.register_waker(context.waker());
+        if self.progress.cutoff().is_some() || self.permits.is_stopping() {
+            return Poll::Ready(Duration::ZERO);
+        }
+        let (pacer, is_idle) = (&self.permits.pacer, self.progress.is_idle());
+        let waited = ready!(pacer.poll_turn(&self.ticket, is_idle, context));
+        if waited >= limits::HTTP_EXCUSED_WAIT_MIN {
+            self.progress.excuse(waited);
+        }
+        Poll::Ready(waited)
     }
 
     /// Registers the waker to call when the connection must end.

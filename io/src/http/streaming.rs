@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use hyper::body::Body as _;
 use hyper::rt::Write as _;
@@ -33,7 +33,7 @@ pub(super) async fn stream_response(
     };
     let mut watch = TimeoutWatch::new(permit);
     poll_fn(|context| {
-        permit.register_waker(context.waker());
+        ready!(permit.poll_turn(context));
         if let Some(cutoff) = progress.cutoff() {
             return Poll::Ready(Err(Ending::Refused(cutoff)));
         }

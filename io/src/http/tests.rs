@@ -3,6 +3,7 @@
 mod deferred;
 mod handoffs;
 mod heads;
+mod queued;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -151,7 +152,6 @@ async fn echo(request: HttpRequest) -> HttpResponse {
         .expect("the first piece")
         .endless(),
         "/slow" => {
-            // Longer than the interval at which a `quick` server checks its timeouts.
             sleep(SHORT_TIMER / 3).await;
             HttpBody::whole("late")
         }

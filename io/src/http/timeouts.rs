@@ -1,8 +1,8 @@
 //! Decides when a connection that is waiting for its client must end.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
 
 use super::permits::HttpPermit;
 use super::refusal::Cutoff;
@@ -18,23 +18,19 @@ pub(super) enum Ending {
     Quiet(&'static str),
 }
 
-/// Checks a connection's timeouts periodically.
+/// Watches a connection's timeouts. Its timer is replaced only for an earlier deadline, so neither a
+/// request nor an idle second costs a wake-up.
 pub(super) struct TimeoutWatch<'a> {
     permit: &'a HttpPermit,
-    tick: Duration,
-    timer: Timer,
+    /// The timer, and the deadline for which it was set.
+    timer: Option<(Timer, Instant)>,
 }
 
 impl<'a> TimeoutWatch<'a> {
     pub(super) fn new(permit: &'a HttpPermit) -> Self {
-        let limits = permit.limits();
-        let shortest = limits.receive.min(limits.idle).min(limits.write_stall);
-        let tick = (shortest / 4).clamp(Duration::from_millis(10), Duration::from_secs(1));
-        let timer = Timer::new(tick);
         Self {
             permit,
-            tick,
-            timer,
+            timer: None,
         }
     }
 
@@ -45,21 +41,37 @@ impl<'a> TimeoutWatch<'a> {
         if let Some(cutoff) = self.permit.progress.cutoff() {
             return Poll::Ready(Ending::Refused(cutoff));
         }
-        while Pin::new(&mut self.timer).poll(context).is_ready() {
-            if let Some(ending) = self.overdue() {
-                return Poll::Ready(ending);
+        let (deadline, ending) = match (self.write_deadline(), self.read_deadline()) {
+            (Some(write), Some(read)) if read.0 < write.0 => read,
+            (Some(first), _) | (None, Some(first)) => first,
+            (None, None) => return Poll::Pending,
+        };
+        loop {
+            if let Some((timer, set_for)) = &mut self.timer
+                && *set_for <= deadline
+            {
+                ready!(Pin::new(timer).poll(context));
+                if Instant::now() >= deadline {
+                    return Poll::Ready(ending);
+                }
             }
-            self.timer = Timer::new(self.tick);
+            let left = deadline.saturating_duration_since(Instant::now());
+            self.timer = Some((Timer::new(left), deadline));
         }
-        Poll::Pending
     }
 
-    fn overdue(&self) -> Option<Ending> {
+    fn write_deadline(&self) -> Option<(Instant, Ending)> {
         let (progress, limits) = (&self.permit.progress, self.permit.limits());
-        let now = Instant::now();
-        if progress.waited(now) >= limits.write_stall {
-            return Some(Ending::Refused(Cutoff::SlowReader));
-        }
+        let since = progress.stalled_since()?;
+        let left = limits.write_stall.saturating_sub(progress.waited(since));
+        Some((
+            since.checked_add(left)?,
+            Ending::Refused(Cutoff::SlowReader),
+        ))
+    }
+
+    fn read_deadline(&self) -> Option<(Instant, Ending)> {
+        let (progress, limits) = (&self.permit.progress, self.permit.limits());
         let (limit, ending) = match progress.phase() {
             HttpPhase::Opened => (limits.receive, Ending::Quiet("sent nothing")),
             HttpPhase::Head => (limits.receive, Ending::Refused(Cutoff::HeadTimeout)),
@@ -70,6 +82,6 @@ impl<'a> TimeoutWatch<'a> {
             | HttpPhase::Streaming
             | HttpPhase::Finished => return None,
         };
-        (now.duration_since(progress.since()) >= limit).then_some(ending)
+        Some((progress.since().checked_add(limit)?, ending))
     }
 }

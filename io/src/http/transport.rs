@@ -132,6 +132,18 @@ impl HttpProgress {
         self.since.set(Instant::now());
     }
 
+    /// Leaves a wait for this executor out of the client's timeouts.
+    pub(super) fn excuse(&self, wait: Duration) {
+        self.since.update(|since| since + wait);
+        self.stalled
+            .update(|stalled| stalled.map(|since| since + wait));
+    }
+
+    /// Whether the last response is sent, and no byte of the next request has been read.
+    pub(super) fn is_idle(&self) -> bool {
+        self.phase() == HttpPhase::Idle && self.stalled.get().is_none()
+    }
+
     /// Starts handling a request. Returns false if too many of its kind are in progress.
     pub(super) fn begin_request(&self, urgency: Urgency, limits: &HttpLimits) -> bool {
         let has_room = urgency == Urgency::Vital || self.requests.borrow().has_room(limits);
@@ -315,9 +327,9 @@ impl HttpTransport {
         rest.unwrap_or_default()
     }
 
-    /// Whether the client has closed the connection while its request waited for a stalled server.
+    /// Whether the client has closed the connection while its request waited for a stalled or busy server.
     pub(super) fn is_abandoned(&self) -> bool {
-        sys::silence_of_closed_peer(self.stream.borrow().socket()) >= Some(limits::STALL_THRESHOLD)
+        is_abandoned(self.stream.borrow().socket())
     }
 
     /// Whether all output so far has reached the kernel.
@@ -357,6 +369,11 @@ impl HttpTransport {
         scratch[..piece.len()].copy_from_slice(&piece);
         Poll::Ready(Ok(piece.len()))
     }
+}
+
+/// Whether a client has given up. One that has just closed its write side still awaits its response.
+pub(super) fn is_abandoned(socket: &TcpStream) -> bool {
+    sys::silence_of_closed_peer(socket) >= Some(limits::STALL_THRESHOLD)
 }
 
 impl Read for HttpTransport {
