@@ -23,7 +23,7 @@ impl AdmissionDriver {
     /// Sets how many requests may start in this turn.
     pub fn begin_turn(&self, handler: &ClientHandler, net: &Net<Bolt>, apis: &ClientApis) {
         let (bolt, grpc) = (net.backlog(), apis.nacos.backlog());
-        let input_lag = bolt.input_lag.max(grpc.input_lag);
+        let input_lag = bolt.input_lag.max(grpc.input_lag).max(apis.http_lag());
         let conditions = TurnConditions {
             has_slept: self.has_slept && input_lag <= limits::ADMISSION_SOCKET_LAG_MAX,
             input_lag,

@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rollcall_base::http::access::AccessPolicy;
 use rollcall_base::runtime::config_feed::ConfigFeed;
@@ -170,6 +171,14 @@ impl ClientApis {
     /// lease, a persistent instance or the DNS cache would only lose its registrations.
     pub fn can_move(&self, id: ConnectId) -> bool {
         !id.is_gateway() || self.gateway.table().can_move(id)
+    }
+
+    /// The longest time for which a ready HTTP connection has been waiting to run.
+    pub fn http_lag(&self) -> Duration {
+        self.http_server
+            .borrow()
+            .as_ref()
+            .map_or(Duration::ZERO, HttpServer::lag)
     }
 
     /// Whether nothing is queued for the worker.

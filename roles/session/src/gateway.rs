@@ -58,6 +58,7 @@ use control::ControlClient;
 use outlets::Outlets;
 use service_lists::ServiceScans;
 
+pub(crate) use admission::HttpWork;
 pub use admission::{HeldRequest, SharedAdmission};
 pub(crate) use calls::Call;
 pub(crate) use config::{ImportFailure, ImportOutcome, ImportUpload};

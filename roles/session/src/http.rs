@@ -35,6 +35,7 @@ use hyper::{Method, StatusCode};
 use rollcall_base::config::redaction::redact_echo;
 use rollcall_base::http::params::Params;
 use rollcall_base::http::{history, reply};
+use rollcall_core::admission::WorkClass;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol};
 use rollcall_core::limits;
@@ -43,7 +44,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::http::{HttpRequest, HttpResponse, RequestHead};
 use serde_json::json;
 
-use crate::gateway::{Gateway, HttpError};
+use crate::gateway::{Gateway, HttpError, HttpWork};
 
 use lists::ListResponder;
 use query::V1Query;
@@ -61,6 +62,17 @@ pub(super) struct V1Call {
 }
 
 impl V1Call {
+    /// Returns `None` if the request bypasses admission control.
+    pub(super) fn work(&self, method: &Method) -> Option<HttpWork> {
+        Some(match self.route {
+            // Only the home of the lease can tell a renewal from a registration.
+            V1Route::Provider(..) if method == Method::PUT => return None,
+            V1Route::Provider(..) => HttpWork::Deregistration(WorkClass::Registration),
+            _ if method.is_safe() => HttpWork::Refusable(WorkClass::Read),
+            _ => HttpWork::Refusable(WorkClass::StoredWrite),
+        })
+    }
+
     /// Adds a warning to the response if a parameter had no effect.
     pub(super) fn warn_of_ignored(&self, method: &Method, response: &mut HttpResponse) {
         let headers = response.headers_mut();

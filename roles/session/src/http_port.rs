@@ -16,6 +16,7 @@ use rollcall_base::config::redaction::redact_url;
 use rollcall_base::http::browser::{is_from_browser, may_be_from_page};
 use rollcall_base::http::{is_v1_path, reply};
 use rollcall_base::runtime::port_hint::PortHint;
+use rollcall_core::admission::OVERLOADED;
 use rollcall_core::gateway::Protocol;
 use rollcall_core::limits;
 use rollcall_core::protocol::http::ParameterError;
@@ -24,12 +25,12 @@ use rollcall_core::support::transfer_memory::TransferMemory;
 use rollcall_io::http::{
     Admitted, HandoffChannel, Http2Connection, HttpBody, HttpCapacity, HttpListener, HttpRefusal,
     HttpRequest, HttpResponse, HttpServer, HttpService, LongQuery, OverTls, Preparation,
-    RequestHead, Urgency,
+    QueuedRequest, RequestHead, Urgency,
 };
 
 use super::gateway::{Gateway, HttpError, off_core};
 use super::http::{self, HttpApi, V1Call};
-use super::nacos::{self, Nacos};
+use super::nacos::{self, Nacos, NacosOperation};
 
 impl From<ParameterError> for HttpError {
     fn from(error: ParameterError) -> Self {
@@ -89,9 +90,19 @@ impl Target {
 /// Who answers an admitted request.
 pub(super) enum Destination {
     V1(V1Call),
-    Nacos(String),
+    Nacos(NacosOperation),
     AdminPort(String),
     Console,
+}
+
+impl Destination {
+    fn urgency(&self, method: &Method) -> Urgency {
+        match self {
+            Self::V1(call) if call.work(method).is_none() => Urgency::Vital,
+            Self::Nacos(operation) if operation.is_vital() => Urgency::Vital,
+            _ => Urgency::Ordinary,
+        }
+    }
 }
 
 impl HttpPort {
@@ -158,14 +169,17 @@ impl HttpPort {
         match target {
             Target::V1 => self.http.admit(head, peer).map(Destination::V1),
             Target::Console => Ok(Destination::Console),
-            Target::Nacos(path) => Ok(Destination::Nacos(path)),
+            Target::Nacos(path) => Ok(Destination::Nacos(NacosOperation::find(
+                head.method.as_str(),
+                path,
+            ))),
         }
     }
 
     /// Nacos clients may send their credentials in a form, so the head cannot identify them.
     async fn call_nacos(
         &self,
-        path: &str,
+        operation: &NacosOperation,
         request: &HttpRequest,
     ) -> Result<HttpResponse, HttpError> {
         let head = &request.head;
@@ -176,7 +190,9 @@ impl HttpPort {
         let caller =
             self.gateway
                 .authenticate_http(Protocol::NacosHttp, head, request.peer, &form)?;
-        let response = self.nacos.on_http_request(&caller, path, &form, request);
+        let response = self
+            .nacos
+            .on_http_request(&caller, operation, &form, request);
         Ok(response.await)
     }
 
@@ -189,6 +205,17 @@ impl HttpPort {
             Target::Console => nacos::error_response(context_path::STANDARD, error),
             Target::Nacos(path) => nacos::error_response(&path, error),
         }
+    }
+
+    /// Refuses a request in overload. The connection stays open, because a new one would cost more.
+    fn shed(&self, destination: &Destination) -> HttpResponse {
+        let error = HttpError(StatusCode::SERVICE_UNAVAILABLE, OVERLOADED.to_owned());
+        let (protocol, response) = match destination {
+            Destination::Nacos(it) => (Protocol::NacosHttp, nacos::error_response(&it.path, error)),
+            _ => (Protocol::V1, http::error_response(error)),
+        };
+        self.gateway.count_shed(protocol);
+        response
     }
 
     fn record(&self, protocol: Protocol, peer: SocketAddr, refusal: &HttpRefusal) {
@@ -248,7 +275,7 @@ impl HttpService for HttpPort {
         } else {
             match self.destination(head, peer, target, allowed.as_deref()) {
                 Ok(context) => {
-                    let urgency = Urgency::Ordinary;
+                    let urgency = context.urgency(&head.method);
                     return Ok(Admitted::Here { context, urgency });
                 }
                 Err(error) => self.refuse(head, peer, error),
@@ -280,6 +307,22 @@ impl HttpService for HttpPort {
         self.body_bytes_max(head).is_some()
     }
 
+    fn queue<'a>(
+        &'a self,
+        destination: &'a Destination,
+        request: &HttpRequest,
+    ) -> Option<QueuedRequest<'a>> {
+        let work = match destination {
+            Destination::V1(call) => call.work(&request.head.method)?,
+            Destination::Nacos(operation) => operation.work(request)?,
+            Destination::AdminPort(_) | Destination::Console => return None,
+        };
+        let started = self.gateway.await_turn(request.peer.ip(), work)?;
+        Some(Box::pin(async move {
+            started.await.map_err(|_| Box::new(self.shed(destination)))
+        }))
+    }
+
     async fn answer(&self, destination: Destination, mut request: HttpRequest) -> HttpResponse {
         if request.head.method == Method::HEAD {
             // The server leaves the body out.
@@ -288,7 +331,7 @@ impl HttpService for HttpPort {
         let is_nacos = matches!(destination, Destination::Nacos(_));
         let result = match &destination {
             Destination::V1(call) => self.http.handle(call, &request).await,
-            Destination::Nacos(path) => self.call_nacos(path, &request).await,
+            Destination::Nacos(operation) => self.call_nacos(operation, &request).await,
             Destination::AdminPort(path) => Ok(self.redirect_to_admin(path, &request)),
             Destination::Console => Ok(self.redirect_to_console(&request)),
         };
@@ -345,6 +388,14 @@ impl HttpService for AdminPortHandoff {
         } else {
             Ok(Admitted::Handoff(self.to_admin_port.clone()))
         }
+    }
+
+    fn queue<'a>(
+        &'a self,
+        destination: &'a Destination,
+        request: &HttpRequest,
+    ) -> Option<QueuedRequest<'a>> {
+        self.port.queue(destination, request)
     }
 
     async fn answer(&self, destination: Destination, request: HttpRequest) -> HttpResponse {

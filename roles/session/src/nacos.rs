@@ -18,6 +18,7 @@ mod instance_writes;
 mod metadata_batches;
 mod moves;
 mod naming;
+mod operation;
 mod polls;
 mod readiness;
 mod route_table;
@@ -57,6 +58,7 @@ use polls::Pollers;
 
 pub(crate) use config::body_bytes_max;
 pub(crate) use http::error_response;
+pub(crate) use operation::NacosOperation;
 pub(crate) use router::allowed_methods;
 
 /// The Nacos clients of one core.

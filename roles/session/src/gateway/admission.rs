@@ -6,10 +6,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
-use rollcall_core::admission::{
-    AdmissionControl, OVERLOADED, RequestSource, RequestTraits, WorkClass,
-};
-use rollcall_core::gateway::{Refusal, RefusalKind};
+use rollcall_core::admission::{AdmissionControl, RequestSource, RequestTraits, WorkClass};
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::support::address_key::AddressKey;
 use rollcall_io::clock::CoreClock;
@@ -29,34 +26,42 @@ pub enum HeldRequest {
     Task(oneshot::Sender<()>),
 }
 
+/// How admission control treats an HTTP request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HttpWork {
+    /// Its client retries after a refusal.
+    Refusable(WorkClass),
+    /// A refusal would harm its client more than a late response.
+    Unrefusable(WorkClass),
+    /// It goes before new work. Its client is about to exit, so it is not refused either.
+    Deregistration(WorkClass),
+}
+
 impl Gateway {
-    /// Waits until the request of an HTTP client may start. The HTTP server limits the memory of its body.
-    pub(crate) async fn await_turn(
+    /// Returns `None` if the request of an HTTP client may start at once. Otherwise it must await the
+    /// receiver, which fails if it is refused. The HTTP server limits the memory of its body.
+    pub(crate) fn await_turn(
         &self,
         client: IpAddr,
-        class: WorkClass,
-        is_deregistration: bool,
-        is_refusable: bool,
-    ) -> Result<(), Refusal> {
-        if self.requests.borrow_mut().try_start(class) {
-            return Ok(());
+        work: HttpWork,
+    ) -> Option<oneshot::Receiver<()>> {
+        let (HttpWork::Refusable(class)
+        | HttpWork::Unrefusable(class)
+        | HttpWork::Deregistration(class)) = work;
+        let mut requests = self.requests.borrow_mut();
+        if requests.try_start(class) {
+            return None;
         }
         let traits = RequestTraits {
             source: RequestSource::Address(AddressKey::exact(client)),
             class,
-            is_deregistration,
-            is_refusable,
+            is_deregistration: matches!(work, HttpWork::Deregistration(_)),
+            is_refusable: matches!(work, HttpWork::Refusable(_)),
             bytes: 0,
         };
         let (sender, started) = oneshot::channel();
-        drop(self.requests.borrow_mut().hold(
-            CoreClock::monotonic(),
-            traits,
-            HeldRequest::Task(sender),
-        ));
+        drop(requests.hold(CoreClock::monotonic(), traits, HeldRequest::Task(sender)));
         self.wake_handle.wake_if_asleep();
-        started
-            .await
-            .map_err(|_| Refusal::new(RefusalKind::Busy, OVERLOADED))
+        Some(started)
     }
 }

@@ -9,7 +9,8 @@ use rollcall_io::http::{HttpRequest, HttpResponse};
 use crate::gateway::HttpError;
 
 use super::http::RoutedRequest;
-use super::route_table::{self, find};
+use super::operation::{AreaOperation, NacosOperation};
+use super::route_table;
 use super::versions::NacosHttpCall;
 use super::{Nacos, config, naming, tools};
 
@@ -23,14 +24,15 @@ pub(crate) fn allowed_methods(path: &str) -> Option<String> {
 }
 
 impl Nacos {
-    /// Handles a request to the Nacos HTTP API. `path` is the path of its route.
+    /// Handles a request to the Nacos HTTP API.
     pub(crate) async fn on_http_request(
         self: &Rc<Self>,
         caller: &Caller,
-        path: &str,
+        operation: &NacosOperation,
         form: &Form,
         http: &HttpRequest,
     ) -> HttpResponse {
+        let path = operation.path.as_str();
         let request = RoutedRequest {
             caller,
             form,
@@ -39,27 +41,26 @@ impl Nacos {
             call: &NacosHttpCall::of(path),
             http,
         };
-        self.dispatch(&request).await.unwrap_or_else(|refusal| {
-            self.gateway
-                .refuse(Protocol::NacosHttp, caller.peer, &refusal);
-            request.respond(HttpError::from(refusal).into())
-        })
+        self.dispatch(operation.area, &request)
+            .await
+            .unwrap_or_else(|refusal| {
+                self.gateway
+                    .refuse(Protocol::NacosHttp, caller.peer, &refusal);
+                request.respond(HttpError::from(refusal).into())
+            })
     }
 
     /// The port has answered a wrong method on a known path, from [`allowed_methods`].
     async fn dispatch(
         self: &Rc<Self>,
+        operation: Option<AreaOperation>,
         request: &RoutedRequest<'_>,
     ) -> Result<HttpResponse, Refusal> {
-        let (method, path) = (request.http.head.method.as_str(), request.path);
-        if let Some(operation) = find(naming::ROUTES, method, path) {
-            self.on_naming_request(operation, request).await
-        } else if let Some(operation) = find(tools::ROUTES, method, path) {
-            self.on_tool_request(operation, request).await
-        } else if let Some(operation) = find(config::ROUTES, method, path) {
-            self.on_config_request(operation, request).await
-        } else {
-            Err(Refusal::new(RefusalKind::NotFound, UNSUPPORTED))
+        match operation {
+            Some(AreaOperation::Naming(it)) => self.on_naming_request(it, request).await,
+            Some(AreaOperation::Tool(it)) => self.on_tool_request(it, request).await,
+            Some(AreaOperation::Config(it)) => self.on_config_request(it, request).await,
+            None => Err(Refusal::new(RefusalKind::NotFound, UNSUPPORTED)),
         }
     }
 }
