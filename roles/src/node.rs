@@ -126,7 +126,7 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
             .map_err(StartError::unavailable)?,
     };
     let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, persisted);
-    plan.start_password_thread()?;
+    plan.start_password_threads(assignments.len())?;
     let (bolt, nacos, addresses) = (ports.bolt[0], ports.nacos(), listening_addresses(&ports));
     let join = |listeners| prepare_cluster(&config, directory.path(), &mut plan, listeners, bolt);
     let mut cluster = ports.links.map(join).transpose()?;
@@ -466,8 +466,10 @@ impl CorePlan {
         self.setup.recover(identity, self.seed, requests)
     }
 
-    fn start_password_thread(&self) -> Result<(), StartError> {
-        let started = self.nacos.access.node_guard.start_password_thread();
+    fn start_password_threads(&self, cores: usize) -> Result<(), StartError> {
+        let count = (cores / limits::CORES_PER_PASSWORD_THREAD).max(1);
+        let guard = &self.nacos.access.node_guard;
+        let started = (0..count).try_for_each(|_| guard.start_password_thread());
         started.map_err(|error| StartError::Unavailable(format!("cannot start a thread: {error}")))
     }
 }

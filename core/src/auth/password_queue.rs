@@ -19,9 +19,10 @@ pub struct PasswordJob<Signal> {
     /// The number of jobs that its network had when it arrived.
     rank: usize,
     held_bytes: usize,
+    is_started: bool,
 }
 
-/// The jobs, including the one in progress.
+/// The jobs, including those in progress.
 #[derive(Debug, Default)]
 pub struct PasswordQueue<Signal> {
     jobs: Vec<PasswordJob<Signal>>,
@@ -67,16 +68,17 @@ impl<Signal: Clone + Default> PasswordQueue<Signal> {
             signal: signal.clone(),
             rank,
             held_bytes,
+            is_started: false,
         });
         Some(signal)
     }
 
-    /// The job to do next. It stays in the queue, so that more requests can join it.
-    pub fn peek(&self) -> Option<PasswordJob<Signal>> {
-        self.jobs
-            .iter()
-            .min_by_key(|job| (job.claim.salt.is_some(), job.rank))
-            .cloned()
+    /// Starts the next job. It stays in the queue, so that more requests can join it.
+    pub fn start_next(&mut self) -> Option<PasswordJob<Signal>> {
+        let waiting = self.jobs.iter_mut().filter(|job| !job.is_started);
+        let job = waiting.min_by_key(|job| (job.claim.salt.is_some(), job.rank))?;
+        job.is_started = true;
+        Some(job.clone())
     }
 
     /// Removes a finished job.

@@ -292,8 +292,25 @@ fn a_fleet_shares_one_password_job_which_overtakes_a_guesser() {
     assert!(!join("right", 1, limits::PASSWORD_WAITING_BYTES_MAX));
 
     for password in ["0", "right", "1", "2", "3", "4", "5"] {
-        assert_eq!(queue.peek().map(|job| job.claim), Some(claim(password)));
+        assert_eq!(
+            queue.start_next().map(|job| job.claim),
+            Some(claim(password))
+        );
         queue.remove(&claim(password));
     }
-    assert!(queue.peek().is_none());
+    assert!(queue.start_next().is_none());
+}
+
+#[test]
+fn a_password_job_goes_to_one_thread_and_can_be_joined_while_it_runs() {
+    let mut queue = PasswordQueue::<()>::default();
+
+    for (password, started) in [("a", Some("a")), ("b", Some("b")), ("a", None)] {
+        assert!(
+            queue
+                .join(claim(password), [10_u8, 0, 0, 1].into(), 0)
+                .is_some()
+        );
+        assert_eq!(queue.start_next().map(|job| job.claim), started.map(claim));
+    }
 }

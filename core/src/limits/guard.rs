@@ -39,8 +39,8 @@ pub const PASSWORD_JOBS_MAX: usize = 512;
 pub const PASSWORD_WAITING_BYTES_MAX: usize = 16 << 20;
 /// How long a request waits for bcrypt. The work goes on, so a retry finds the result.
 pub const PASSWORD_WAIT_MAX: Duration = Duration::from_secs(8);
-/// How often a waiting request checks for that result.
-pub const PASSWORD_POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// A node has one thread for bcrypt for this many data cores, and at least one.
+pub const CORES_PER_PASSWORD_THREAD: usize = 4;
 /// A node remembers this many right passwords, and at most twice as many wrong ones.
 pub const PASSWORD_RESULTS_MAX: usize = 20_000;
 /// Maximum number of replaced secrets of one key that are valid at a time.

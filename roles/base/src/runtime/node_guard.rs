@@ -59,7 +59,7 @@ impl NodeGuard {
         lock(&self.throttle).judge(Clock::monotonic(), address, attempt)
     }
 
-    /// Starts the thread that checks passwords. It inherits the CPUs of the calling thread.
+    /// Starts a thread that checks passwords. It inherits the CPUs of the calling thread.
     pub fn start_password_thread(self: &Arc<Self>) -> std::io::Result<()> {
         let guard = Arc::clone(self);
         let work = move || {

@@ -1,11 +1,13 @@
-//! Runs bcrypt on one thread of the node, so that a login costs a data core only a lookup.
+//! Runs bcrypt on separate threads, so that a login costs a data core only a lookup.
 //!
 //! A request first waits until its password's result is cached, and then passes the same
 //! synchronous checks as every other credential.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::pin::Pin;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use rollcall_core::auth::{
@@ -13,14 +15,56 @@ use rollcall_core::auth::{
 };
 use rollcall_core::gateway::Attempt;
 use rollcall_core::limits;
-use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::Preparation;
 
 use super::node_guard::lock;
 
-/// Set when a job is done.
-pub(super) type JobSignal = Arc<AtomicBool>;
+/// Connects a job with the requests that wait for it.
+pub(super) type JobSignal = Arc<Mutex<JobWaiters>>;
+
+#[derive(Debug, Default)]
+pub(super) struct JobWaiters {
+    is_done: bool,
+    wakers: BTreeMap<u64, Waker>,
+    last_key: u64,
+}
+
+/// One request's wait for a job. A request that is dropped leaves nothing behind.
+struct JobWait {
+    signal: JobSignal,
+    key: u64,
+}
+
+impl JobWait {
+    fn new(signal: &JobSignal) -> Self {
+        let mut waiters = lock(signal);
+        waiters.last_key += 1;
+        Self {
+            signal: Arc::clone(signal),
+            key: waiters.last_key,
+        }
+    }
+}
+
+impl Future for JobWait {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let mut waiters = lock(&self.signal);
+        if waiters.is_done {
+            return Poll::Ready(());
+        }
+        waiters.wakers.insert(self.key, context.waker().clone());
+        Poll::Pending
+    }
+}
+
+impl Drop for JobWait {
+    fn drop(&mut self) {
+        lock(&self.signal).wakers.remove(&self.key);
+    }
+}
 
 /// Hashes a password. It is slow.
 pub fn hash_password(password: &[u8], salt: [u8; 16]) -> Option<PasswordHash> {
@@ -33,7 +77,7 @@ pub fn matches_hash(password: &[u8], hash: &PasswordHash) -> bool {
     bcrypt::verify(password, hash.reveal()).unwrap_or(false)
 }
 
-/// The state that the password thread shares with the cores.
+/// The state that the password threads share with the cores.
 #[derive(Debug, Default)]
 pub(super) struct PasswordChecker {
     pub(super) cache: Mutex<PasswordCache>,
@@ -82,14 +126,14 @@ impl PasswordChecker {
                 on_wrong(address, &Attempt::of_password(&claim, false));
             }
             lock(&self.queue).remove(&claim);
-            signal.store(true, Ordering::Release);
+            finish(&signal);
         }
     }
 
     fn next_job(&self) -> PasswordJob<JobSignal> {
         let mut queue = lock(&self.queue);
         loop {
-            if let Some(job) = queue.peek() {
+            if let Some(job) = queue.start_next() {
                 return job;
             }
             queue = self
@@ -100,12 +144,60 @@ impl PasswordChecker {
     }
 }
 
-/// Ends when the jobs are done or the time is up. It polls, so a request that is dropped leaves nothing behind.
+/// Wakes the requests of a job, without holding a lock that their cores need.
+fn finish(signal: &JobSignal) {
+    let wakers = {
+        let mut waiters = lock(signal);
+        waiters.is_done = true;
+        std::mem::take(&mut waiters.wakers)
+    };
+    wakers.into_values().for_each(Waker::wake);
+}
+
+/// Ends when the jobs are done or the time is up.
 pub(super) fn wait_for(jobs: Vec<JobSignal>, timeout: Duration) -> Preparation {
-    let until = Clock::monotonic() + timeout;
     Box::pin(async move {
-        while !jobs.iter().all(|it| it.load(Ordering::Acquire)) && Clock::monotonic() < until {
-            rt::sleep(limits::PASSWORD_POLL_INTERVAL).await;
-        }
+        let all = async {
+            for job in &jobs {
+                JobWait::new(job).await;
+            }
+        };
+        rt::timeout(timeout, all).await;
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+    use std::task::Wake;
+
+    use super::*;
+
+    #[derive(Default)]
+    struct WakeCount(AtomicUsize);
+
+    impl Wake for WakeCount {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Relaxed);
+        }
+    }
+
+    #[test]
+    fn a_finished_job_wakes_the_requests_that_still_wait() {
+        let (signal, wakes) = (JobSignal::default(), Arc::new(WakeCount::default()));
+        let waker = Waker::from(Arc::clone(&wakes));
+        let is_ready = |wait: &mut JobWait| {
+            Pin::new(wait)
+                .poll(&mut Context::from_waker(&waker))
+                .is_ready()
+        };
+        let mut waits = Vec::from_iter((0..3).map(|_| JobWait::new(&signal)));
+        assert!(!waits.iter_mut().any(is_ready));
+        waits.pop();
+
+        finish(&signal);
+
+        assert_eq!(wakes.0.load(Relaxed), 2);
+        assert!(waits.iter_mut().all(is_ready));
+    }
 }
