@@ -6,12 +6,14 @@
 //!
 //! ```text
 //! request ──► any core ──link──► a core of the home node ──mesh──► the home core ──offer──► copy
-//!                └── no response in time: served on this node, and offered to the home later
+//!                └── the home has failed: served on this node, and offered to the home later
 //! ```
 //!
 //! - A node that publishes a lease whose home is elsewhere offers it to the home, and withdraws its
 //!   own registration only when the home has published it after the offer. Both have one id, so
 //!   lists do not change.
+//! - A request waits for a home that is slow, as long as its links are alive. While any node is
+//!   behind with renewals, the deadlines of all leases are postponed (`load`).
 //! - Heartbeats do not repeat a Nacos instance. A home that may have missed a change of one asks
 //!   the client to register again.
 //! - Every second renewal has the session check that the lease is listed.
@@ -25,6 +27,7 @@ mod ended;
 mod event;
 mod key;
 mod lease;
+mod load;
 mod message;
 mod request;
 mod store;
@@ -40,8 +43,9 @@ use crate::model::traffic::ClientTraffic;
 
 use super::homes::Homes;
 use super::{Caller, Refusal, RefusalKind};
-use calls::{Call, Calls};
+use calls::{Call, Calls, ForwardedWrite};
 use lease::SharedState;
+use load::LeaseLoad;
 use message::{CallId, LeaseWrite};
 use table::{LeaseTable, OutgoingOffer};
 
@@ -61,6 +65,7 @@ type Effects = Vec<LeaseEffect>;
 pub struct Leases {
     table: LeaseTable,
     calls: Calls,
+    load: LeaseLoad,
     /// The deregistrations in progress, by ticket.
     endings: BTreeMap<u64, Ending>,
     /// The former peers that may return with their leases, and since when they are missing.
@@ -89,6 +94,7 @@ impl Leases {
             table: LeaseTable::new(homes),
             // A response to an earlier process of this node must not match a call.
             calls: Calls::new(now.wall_ms << 20),
+            load: LeaseLoad::default(),
             endings: BTreeMap::new(),
             absent: BTreeMap::new(),
             wall_ms: now.wall_ms,
@@ -103,6 +109,11 @@ impl Leases {
     /// The current view of the nodes.
     pub fn homes(&self) -> &Homes {
         self.table.homes()
+    }
+
+    /// Whether renewals wait on this core, or for their homes. All nodes must learn of that.
+    pub(crate) fn delays_renewals(&self, now: Instant) -> bool {
+        self.load.is_lagging(now + CLOCK_LEAD)
     }
 
     /// Ends the leases and copies whose holder may no longer publish their service.
@@ -125,13 +136,14 @@ impl Leases {
         match home.filter(|it| !it.is_older) {
             Some(home) => {
                 let content = LeaseContent::Write(write.clone());
-                self.send(
-                    now,
-                    home.node,
-                    Call::Forwarded { ticket, write },
-                    content,
-                    out,
-                );
+                let call = Call::Forwarded(ForwardedWrite {
+                    ticket,
+                    write,
+                    home: home.node,
+                    sent_at: now,
+                    is_extended: false,
+                });
+                self.send(now, home.node, call, content, out);
             }
             None => self.serve_here(now, ticket, write, out),
         }
@@ -287,6 +299,11 @@ impl Leases {
         {
             // The node that has forwarded the registration must get the response in time.
             limits::NACOS_FORWARD_TIMEOUT / 4
+        } else if matches!(call, Call::Offer { .. } | Call::End { ticket: None, .. })
+            && self.load.is_slow(now, to)
+        {
+            // No client waits, and a repeat would only add load.
+            limits::LEASE_SLOW_NODE_TIMEOUT
         } else {
             limits::NACOS_FORWARD_TIMEOUT
         };
@@ -339,26 +356,13 @@ impl Leases {
 
     fn on_response(&mut self, now: Instant, call: Call, response: LeaseContent, out: &mut Effects) {
         match (call, response) {
-            (
-                Call::Forwarded { ticket, write },
-                LeaseContent::Offered(OfferOutcome::Ended(stamp)),
-            ) if stamp > write.stamp => {
-                self.on_request(now, ticket, LeaseWrite { stamp, ..write }, out);
+            (Call::Forwarded(call), response) => self.on_home_response(now, call, response, out),
+            (Call::Local { ticket }, LeaseContent::Refused(refusal)) => {
+                out.push(LeaseEffect::Reply(ticket, Err(refusal)))
             }
-            // The home is stopping, or has not learned of the caller's key yet.
-            (Call::Forwarded { ticket, write }, LeaseContent::Refused(refusal))
-                if matches!(refusal.kind, RefusalKind::Unavailable | RefusalKind::Denied) =>
-            {
-                self.serve_here(now, ticket, write, out);
+            (Call::Local { ticket }, LeaseContent::Written(reply)) => {
+                out.push(LeaseEffect::Reply(ticket, Ok(reply)))
             }
-            (
-                Call::Forwarded { ticket, .. } | Call::Local { ticket },
-                LeaseContent::Refused(refusal),
-            ) => out.push(LeaseEffect::Reply(ticket, Err(refusal))),
-            (
-                Call::Forwarded { ticket, .. } | Call::Local { ticket },
-                LeaseContent::Written(reply),
-            ) => out.push(LeaseEffect::Reply(ticket, Ok(reply))),
             (Call::End { ticket, write, .. }, LeaseContent::Written(reply)) => {
                 // The home may have restarted. Its previous process's registration is then in its grace period.
                 if let Some(ending) = ticket.and_then(|it| self.endings.get_mut(&it)) {
@@ -377,6 +381,37 @@ impl Leases {
                 self.on_offered(now, (&key, state), response, outcome, out);
             }
             (call, _) => self.on_unanswered(now, call, out),
+        }
+    }
+
+    fn on_home_response(
+        &mut self,
+        now: Instant,
+        call: ForwardedWrite,
+        response: LeaseContent,
+        out: &mut Effects,
+    ) {
+        match response {
+            LeaseContent::Written(reply) => {
+                // A registration may have waited for a failover instead.
+                if call.is_extended && matches!(reply, LeaseReply::Renewed { .. }) {
+                    self.load.on_lag(now, now.since(call.sent_at));
+                }
+                out.push(LeaseEffect::Reply(call.ticket, Ok(reply)));
+            }
+            LeaseContent::Offered(OfferOutcome::Ended(stamp))
+                if stamp > call.write.stamp && !call.is_old(now) =>
+            {
+                let write = call.write;
+                self.on_request(now, call.ticket, LeaseWrite { stamp, ..write }, out);
+            }
+            LeaseContent::Refused(refusal)
+                if !matches!(refusal.kind, RefusalKind::Unavailable | RefusalKind::Denied) =>
+            {
+                out.push(LeaseEffect::Reply(call.ticket, Err(refusal)));
+            }
+            // The home is stopping, has stalled, or has not learned of the caller's key yet.
+            _ => self.fall_back(now, call, out),
         }
     }
 
@@ -421,9 +456,45 @@ impl Leases {
         }
     }
 
+    /// Keeps a request waiting for a home that is alive.
+    fn on_overdue(&mut self, now: Instant, number: u64, call: Call, out: &mut Effects) {
+        let Call::Forwarded(mut call) = call else {
+            return self.on_unanswered(now, call, out);
+        };
+        let until = self.load.expects_until(now, call.home, call.sent_at);
+        let Some(until) = until.filter(|_| self.may_wait_for(now, call.home)) else {
+            return self.fall_back(now, call, out);
+        };
+        let waited = now.since(call.sent_at);
+        if waited >= limits::LEASE_SLOW_NODE_TIMEOUT {
+            self.load.on_lag(now, waited);
+            return out.push(LeaseEffect::Reply(call.ticket, Err(home_is_busy())));
+        }
+        call.is_extended = true;
+        let deadline = until.min(now + limits::NACOS_FORWARD_TIMEOUT);
+        self.calls
+            .insert_as(number, deadline, Call::Forwarded(call));
+    }
+
+    /// An unready node holds no client, and a home that stops or has left will serve none.
+    fn may_wait_for(&self, now: Instant, home: NodeId) -> bool {
+        let homes = self.homes();
+        !self.table.is_moving(now) && !homes.is_stopping(home) && homes.peers().any(|it| it == home)
+    }
+
+    /// Serves a request that its home has not, unless that home is only slow or the request is too old.
+    fn fall_back(&mut self, now: Instant, call: ForwardedWrite, out: &mut Effects) {
+        if call.is_old(now)
+            || self.load.is_slow(now, call.home) && self.may_wait_for(now, call.home)
+        {
+            return out.push(LeaseEffect::Reply(call.ticket, Err(home_is_busy())));
+        }
+        self.serve_here(now, call.ticket, call.write, out);
+    }
+
     fn on_unanswered(&mut self, now: Instant, call: Call, out: &mut Effects) {
         match call {
-            Call::Forwarded { ticket, write } => self.serve_here(now, ticket, write, out),
+            Call::Forwarded(call) => self.fall_back(now, call, out),
             Call::Local { ticket } => {
                 let reason = "the registration was not confirmed in time; retry";
                 let refusal = Refusal::new(RefusalKind::Unavailable, reason.to_owned());
@@ -467,6 +538,10 @@ impl Leases {
             return self.on_unanswered(now, call, out);
         }
         self.send(now, partner.node, call, LeaseContent::Offer(offer), out);
+    }
+
+    fn next_due_at(&self) -> Option<Instant> {
+        self.table.next_due_at().map(|at| self.load.postpone(at))
     }
 
     fn has_room_for_offers(&self) -> bool {
@@ -521,6 +596,12 @@ impl Machine for Leases {
             }
             LeaseEvent::Closed(client) => self.table.on_closed(&client),
             LeaseEvent::Homes(homes) => self.set_homes(now, homes),
+            LeaseEvent::Probed { links, http_lag } => {
+                self.load.on_probed(now, &links);
+                self.load.on_lag(now, http_lag);
+            }
+            LeaseEvent::Linked(node) => self.load.on_linked(now, node),
+            LeaseEvent::ClusterLoad(signs) => self.load.set_cluster(now, signs),
             LeaseEvent::Stalled => self.table.on_stall(now),
             LeaseEvent::AskedToMove => self.table.on_asked_to_move(now),
             LeaseEvent::CutOff(is_cut_off) => self.table.set_cut_off(now, is_cut_off),
@@ -532,7 +613,7 @@ impl Machine for Leases {
     fn next_timeout(&self) -> Option<Instant> {
         let offer = self.table.next_offer_at();
         let offer = offer.filter(|_| self.has_room_for_offers());
-        let timeouts = [self.table.next_due_at(), self.calls.next_deadline(), offer];
+        let timeouts = [self.next_due_at(), self.calls.next_deadline(), offer];
         timeouts
             .into_iter()
             .flatten()
@@ -543,9 +624,11 @@ impl Machine for Leases {
     fn handle_timeout(&mut self, now: Now, out: &mut Vec<LeaseEffect>) {
         let (now, first) = (now.monotonic + CLOCK_LEAD, out.len());
         for _ in 0..limits::LEASES_DUE_PER_TURN {
-            if let Some(call) = self.calls.take_overdue(now) {
-                self.on_unanswered(now, call, out);
-            } else if self.table.handle_next_due(now, out) {
+            if let Some((number, call)) = self.calls.take_overdue(now) {
+                self.on_overdue(now, number, call, out);
+            } else if self.next_due_at().is_some_and(|at| at <= now)
+                && self.table.handle_next_due(now, out)
+            {
                 continue;
             } else if self.has_room_for_offers()
                 && let Some(offer) = self.table.take_offer(now)
@@ -557,6 +640,13 @@ impl Machine for Leases {
         }
         self.deliver_own(now, first, out);
     }
+}
+
+fn home_is_busy() -> Refusal {
+    Refusal::new(
+        RefusalKind::Busy,
+        "the node that holds this registration is busy; retry",
+    )
 }
 
 fn too_many_requests() -> Refusal {

@@ -99,6 +99,11 @@ impl<H: GatewayHost> GatewayTable<H> {
         self.leases.machine.homes()
     }
 
+    /// Whether renewals wait on this core, or for their homes.
+    pub fn delays_renewals(&self) -> bool {
+        self.leases.machine.delays_renewals(self.now.monotonic)
+    }
+
     /// The clients whose leases this core publishes.
     pub fn lease_clients(&self) -> impl Iterator<Item = &LeaseClient> {
         self.leases.connections.keys()

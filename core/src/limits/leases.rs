@@ -18,6 +18,21 @@ pub const LEASE_CALLS_MAX: usize = 64 << 10;
 pub const LEASE_OUTBOX_MESSAGES_MAX: usize = 2 * LEASE_CALLS_MAX;
 /// Timeout for a lease request within a node. It covers a registration and its one retry.
 pub const LEASE_LOCAL_TIMEOUT: Duration = REGISTRATION_RESPONSE_TIMEOUT.saturating_mul(2);
+/// A node serves the requests for a home that has been silent on a link for this long: two heartbeats.
+pub const LEASE_HOME_SILENCE_MAX: Duration = Duration::from_secs(2);
+/// The same while a node is overloaded, which delays those heartbeats.
+pub const LEASE_HOME_SILENCE_MAX_IN_OVERLOAD: Duration = Duration::from_secs(5);
+/// Timeout for a request to a node that is slow but alive. It outlasts that of a registration there.
+pub const LEASE_SLOW_NODE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A request that has waited this long for its home is refused instead of served elsewhere. Its client
+/// may have given up, and made later changes that it would undo.
+pub const LEASE_FALLBACK_AGE_MAX: Duration = Duration::from_millis(2_500);
+/// Once renewals wait this long on any node, leases neither expire nor turn unhealthy.
+pub const LEASE_LAG_MIN: Duration = Duration::from_secs(1);
+/// That lasts for this long after the lag, so that a client whose renewal has failed can send another.
+pub const LEASE_OVERLOAD_RECOVERY: Duration = Duration::from_secs(20);
+/// The longest time by which overload delays the deadline of a lease.
+pub const LEASE_OVERLOAD_DELAY_MAX: Duration = Duration::from_secs(180);
 /// Maximum number of lease deadlines and offers that a core handles in one turn.
 pub const LEASES_DUE_PER_TURN: usize = 256;
 /// Maximum number of a core's unanswered offers of leases to other nodes. The others wait.

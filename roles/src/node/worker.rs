@@ -367,7 +367,10 @@ impl Worker {
                 engine.enqueue(session::Event::FromCore { core, message })
             }
             (_, MeshMessage::FromNode(node, message)) => engine.on_peer_message(node, message),
-            (_, MeshMessage::LinkedFrom(sender)) => engine.on_linked_from(sender),
+            (_, MeshMessage::LinkedFrom(sender)) => {
+                apis.gateway.on_lease_event(LeaseEvent::Linked(sender.node));
+                engine.on_linked_from(sender)
+            }
             (_, MeshMessage::Lease(message)) => {
                 apis.gateway.on_lease_event(LeaseEvent::Message(message))
             }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::NodeId;
 
@@ -10,13 +11,31 @@ use super::key::LeaseKey;
 use super::lease::SharedState;
 use super::message::LeaseWrite;
 
+/// A client's request that awaits the response of its home.
+#[derive(Debug)]
+pub(super) struct ForwardedWrite {
+    pub(super) ticket: u64,
+    pub(super) write: LeaseWrite,
+    pub(super) home: NodeId,
+    pub(super) sent_at: Instant,
+    /// It has outlasted the ordinary timeout, because the home was alive.
+    pub(super) is_extended: bool,
+}
+
+impl ForwardedWrite {
+    /// Whether its client may have given up, so that it must not be carried out anew.
+    pub(super) fn is_old(&self, now: Instant) -> bool {
+        self.is_extended && now.since(self.sent_at) > limits::LEASE_FALLBACK_AGE_MAX
+    }
+}
+
 /// Why a request was sent.
 #[derive(Debug)]
 pub(super) enum Call {
     /// A client's request on this node.
     Local { ticket: u64 },
-    /// A client's request on its home node. This node serves it if that one does not.
-    Forwarded { ticket: u64, write: LeaseWrite },
+    /// A client's request on its home node. This node serves it if that one has failed.
+    Forwarded(ForwardedWrite),
     /// One node's part of a deregistration.
     End {
         /// `None` once the client no longer waits for this node.
@@ -65,11 +84,15 @@ impl Calls {
     /// Adds a call, and returns its number.
     pub(super) fn insert(&mut self, deadline: Instant, call: Call) -> u64 {
         self.last_number = self.last_number.wrapping_add(1);
-        let number = self.last_number;
+        self.insert_as(self.last_number, deadline, call);
+        self.last_number
+    }
+
+    /// Adds a call under a number that is not in use, such as the one that it was taken from.
+    pub(super) fn insert_as(&mut self, number: u64, deadline: Instant, call: Call) {
         self.offers += usize::from(matches!(call, Call::Offer { .. }));
         self.by_number.insert(number, (deadline, Box::new(call)));
         self.deadlines.insert((deadline, number));
-        number
     }
 
     pub(super) fn get_mut(&mut self, number: u64) -> Option<&mut Call> {
@@ -87,8 +110,8 @@ impl Calls {
         self.deadlines.first().map(|&(at, _)| at)
     }
 
-    pub(super) fn take_overdue(&mut self, now: Instant) -> Option<Call> {
+    pub(super) fn take_overdue(&mut self, now: Instant) -> Option<(u64, Call)> {
         let &(_, number) = self.deadlines.first().filter(|(at, _)| *at <= now)?;
-        self.take(number)
+        Some((number, self.take(number)?))
     }
 }

@@ -1,7 +1,10 @@
 //! The inputs and outputs of the lease machine.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use crate::cluster::link::PeerSilence;
+use crate::cluster::load::LoadSigns;
 use crate::gateway::homes::Homes;
 use crate::gateway::{Caller, Refusal};
 use crate::history::Cause;
@@ -33,6 +36,17 @@ pub enum LeaseEvent {
     Closed(LeaseClient),
     /// The nodes that can be homes have changed.
     Homes(Homes),
+    /// The periodic report of this core's condition.
+    Probed {
+        /// Its links that are up.
+        links: Vec<PeerSilence>,
+        /// How long its oldest unread HTTP request has waited.
+        http_lag: Duration,
+    },
+    /// A link to or from this node is up. Earlier messages may have been lost.
+    Linked(NodeId),
+    /// The signs of overload of all nodes have changed.
+    ClusterLoad(LoadSigns),
     /// The core has resumed after a stall, during which no client could renew.
     Stalled,
     /// The node has asked its clients to use other nodes.

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod homes;
+mod overload;
 
 use crate::gateway::{Principal, Protocol};
 use crate::history::Cause;

@@ -30,6 +30,11 @@ impl Gateway {
         self.update(|table| table.on_lease_event(event));
     }
 
+    /// Whether renewals wait on this core, or for their homes.
+    pub fn delays_renewals(&self) -> bool {
+        self.table().delays_renewals()
+    }
+
     /// Takes the messages that the worker must send.
     pub fn take_lease_messages(&self) -> Vec<(LeaseRoute, Box<LeaseMessage>)> {
         self.table.borrow_mut().take_lease_messages()

@@ -110,6 +110,11 @@ impl Worker {
         self.admission.has_silent_peer = silences
             .iter()
             .any(|link| is_silent(link) && links_of(link.node).all(is_silent));
+        let apis = &self.frontends.apis;
+        apis.gateway.on_lease_event(LeaseEvent::Probed {
+            links: silences.clone(),
+            http_lag: apis.http_lag(),
+        });
         let load = self.sample_load();
         if load.is_any() {
             self.send_to_control(ToControl::Load(load));
@@ -123,9 +128,11 @@ impl Worker {
         let apis = &self.frontends.apis;
         let (bolt, grpc) = (self.frontends.bolt.backlog(), apis.nacos.backlog());
         let counts = apis.gateway.requests.borrow().counts();
-        let mut load = self
-            .load_meter
-            .sample(counts, bolt.input_lag.max(grpc.input_lag));
+        let mut load = self.load_meter.sample(
+            counts,
+            bolt.input_lag.max(grpc.input_lag).max(apis.http_lag()),
+        );
+        load.delays_heartbeats = apis.gateway.delays_renewals();
         // Without the kernel's statistics, any overload may be a lack of CPU.
         load.is_slow = self.cpu_wait.was_starved().unwrap_or(load.is_any());
         load
@@ -134,6 +141,8 @@ impl Worker {
     /// Takes the signs of overload of all nodes.
     pub(super) fn on_cluster_load(&mut self, load: LoadSigns) {
         self.handler.engine.set_cluster_load(load);
+        let gateway = &self.frontends.apis.gateway;
+        gateway.on_lease_event(LeaseEvent::ClusterLoad(load));
     }
 
     /// Follows a long turn with one that reads no client. Links are written only between turns, so the
@@ -177,6 +186,8 @@ impl Worker {
                 PeerArrival::Linked(node, protocol) => {
                     self.handler.engine.set_peer_protocol(node, protocol);
                     self.handler.engine.on_linked(node);
+                    let gateway = &self.frontends.apis.gateway;
+                    gateway.on_lease_event(LeaseEvent::Linked(node));
                     // The link shows whether the node has lease messages.
                     self.update_homes();
                 }

@@ -23,6 +23,8 @@ pub(super) struct TestCluster {
     pub(super) publishes: usize,
     /// Messages to these nodes are lost.
     pub(super) silent: Vec<NodeId>,
+    /// Those messages, which a test can still deliver.
+    pub(super) undelivered: Vec<(NodeCore, Box<LeaseMessage>)>,
     /// No link to these nodes is up.
     pub(super) unlinked: Vec<NodeId>,
     /// The results of the next publishes. Further ones succeed.
@@ -53,6 +55,7 @@ impl TestCluster {
             connections: BTreeSet::new(),
             publishes: 0,
             silent: Vec::new(),
+            undelivered: Vec::new(),
             unlinked: Vec::new(),
             failures: VecDeque::new(),
             unanswered: None,
@@ -137,7 +140,9 @@ impl TestCluster {
                 LeaseEffect::ToCore(core, message) => {
                     self.handle(NodeCore { core, ..at }, LeaseEvent::Message(message));
                 }
-                LeaseEffect::ToNode(node, _) if self.silent.contains(&node) => {}
+                LeaseEffect::ToNode(node, message) if self.silent.contains(&node) => {
+                    self.undelivered.push((NodeCore { node, ..at }, message));
+                }
                 LeaseEffect::ToNode(node, message) if self.unlinked.contains(&node) => {
                     self.handle(at, LeaseEvent::Unsent(message));
                 }
