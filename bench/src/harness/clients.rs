@@ -18,6 +18,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::harness::interrupt;
 use crate::harness::netns::NetnsGuard;
+use crate::harness::retries::Retries;
 use crate::harness::tls::TlsClient;
 use crate::harness::wire;
 
@@ -120,6 +121,7 @@ pub(crate) struct Clients {
     /// Scratch buffer for decrypted input.
     plaintext: Vec<u8>,
     source: Ipv4Addr,
+    pub(crate) retries: Retries,
 }
 
 struct Connection {
@@ -141,6 +143,7 @@ impl Clients {
             out: Vec::new(),
             plaintext: Vec::new(),
             source: fresh_source(),
+            retries: Retries::default(),
         })
     }
 
@@ -183,6 +186,12 @@ impl Clients {
             .iter()
             .filter_map(|state| state.stream.as_ref());
         streams.filter_map(|stream| stream.local_addr().ok())
+    }
+
+    /// Sends Bolt requests, and repeats those that are refused temporarily. The handler gets only their final responses.
+    pub(crate) fn register(&mut self, connection: usize, frames: &[u8]) -> io::Result<()> {
+        let frames = self.retries.track(connection, frames);
+        self.send(connection, &frames)
     }
 
     /// Sends bytes, and buffers what the socket does not accept until it is writable.
@@ -351,11 +360,17 @@ impl Clients {
             bytes = &self.plaintext;
         }
         if state.partial.is_empty() {
-            let consumed = handler.on_bytes(connection, bytes, &mut out)?;
+            let consumed = deliver(handler, &mut self.retries, connection, bytes, &mut out)?;
             state.partial.extend_from_slice(&bytes[consumed..]);
         } else {
             state.partial.extend_from_slice(bytes);
-            let consumed = handler.on_bytes(connection, &state.partial, &mut out)?;
+            let consumed = deliver(
+                handler,
+                &mut self.retries,
+                connection,
+                &state.partial,
+                &mut out,
+            )?;
             state.partial.drain(..consumed);
         }
         if !records.is_empty() {
@@ -370,6 +385,36 @@ impl Clients {
         sent?;
         Ok(is_closed || len == READ_BYTES)
     }
+}
+
+/// Passes received bytes to the handler, except for temporary refusals. Returns how many were consumed.
+fn deliver(
+    handler: &mut impl ByteHandler,
+    retries: &mut Retries,
+    connection: usize,
+    bytes: &[u8],
+    out: &mut Vec<u8>,
+) -> io::Result<usize> {
+    if !retries.has_pending(connection) {
+        return handler.on_bytes(connection, bytes, out);
+    }
+    let mut consumed = 0;
+    while let Some((frame, len)) = first_frame(&bytes[consumed..])? {
+        let received = &bytes[consumed..][..len];
+        match retries.on_frame(connection, &frame, out) {
+            None => {}
+            Some(request_id) if request_id == frame.request_id => {
+                handler.on_bytes(connection, received, out)?;
+            }
+            Some(request_id) => {
+                let mut restored = Vec::new();
+                wire::append_as(&mut restored, received, request_id);
+                handler.on_bytes(connection, &restored, out)?;
+            }
+        }
+        consumed += len;
+    }
+    Ok(consumed)
 }
 
 /// Returns a loopback address that is unique in this process and unlikely to be used by others, so

@@ -128,7 +128,7 @@ impl Kind {
         )
     }
 
-    /// Whether it lacks these guarantees of Rollcall: no registration is refused, every later list
+    /// Whether it lacks these guarantees of Rollcall: only overload causes refusals, every later list
     /// contains an acknowledged registration, and no push repeats the previous one.
     pub(crate) fn has_weaker_guarantees(self) -> bool {
         self == Self::Sofaregistry

@@ -66,7 +66,7 @@ impl PassiveClients {
                 frames.clear();
                 responses += write(connection, &mut frames);
                 pushes += pushes_each;
-                clients.send(connection, &frames)?;
+                clients.register(connection, &frames)?;
             }
             next = end;
             let done = clients.poll_until(TIMEOUT, self, |passive| {

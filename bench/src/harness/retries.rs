@@ -1,98 +1,154 @@
-//! Retries registrations that a server refuses temporarily.
+//! Repeats the Bolt registrations that a server refuses temporarily, as real clients do.
 //!
-//! SOFARegistry records a new connection on another thread and refuses requests that arrive
-//! earlier. A client that registers right after connecting sometimes hits this race. SOFARegistry's
-//! own clients retry, so the benchmark's clients do too. Rollcall must never refuse.
+//! Rollcall may refuse only for overload. SOFARegistry also refuses requests that arrive before another
+//! thread has recorded their connection.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use rollcall_core::admission::OVERLOADED;
+use rollcall_core::protocol::bolt::{Frame, Kind};
 
 use crate::harness::clients::first_frame;
-use crate::harness::kind::Kind;
+use crate::harness::passive_clients::is_accepted;
+use crate::harness::wire;
 
-/// Registrations that were sent but not yet accepted.
-#[derive(Debug)]
+/// Replacements for request ids start here, above those that scenarios choose.
+const SPARE_IDS_FROM: u32 = 1 << 30;
+
+/// Registrations that were sent but not yet answered.
+#[derive(Debug, Default)]
 pub(crate) struct Retries {
-    may_refuse: bool,
-    /// Frames by connection and request id.
-    pending: BTreeMap<(usize, u32), Vec<u8>>,
+    /// Whether every refusal is temporary, whatever its reason.
+    pub(crate) repeats_any_refusal: bool,
     /// The number of retries.
     pub(crate) count: usize,
+    /// Frames by connection and request id.
+    pending: BTreeMap<(usize, u32), Vec<u8>>,
+    spare_ids_used: u32,
 }
 
 impl Retries {
-    /// Creates an empty tracker for a server of this kind.
-    pub(crate) fn new(kind: Kind) -> Self {
-        Self {
-            may_refuse: kind.has_weaker_guarantees(),
-            pending: BTreeMap::new(),
-            count: 0,
+    /// Remembers frames, and returns the bytes to send. A refusal names only its request id, so an id
+    /// that is in use is replaced.
+    pub(super) fn track(&mut self, connection: usize, mut frames: &[u8]) -> Vec<u8> {
+        let mut out = Vec::with_capacity(frames.len());
+        while let Ok(Some((frame, len))) = first_frame(frames) {
+            let mut request_id = frame.request_id;
+            if matches!(frame.kind, Kind::Request { .. }) {
+                while self.pending.contains_key(&(connection, request_id)) {
+                    self.spare_ids_used = (self.spare_ids_used + 1) % SPARE_IDS_FROM;
+                    request_id = SPARE_IDS_FROM + self.spare_ids_used;
+                }
+                self.pending
+                    .insert((connection, request_id), frames[..len].to_vec());
+            }
+            wire::append_as(&mut out, &frames[..len], request_id);
+            frames = &frames[len..];
         }
+        out.extend_from_slice(frames);
+        out
     }
 
-    /// Remembers sent frames if the server is allowed to refuse them.
-    pub(crate) fn on_sent(&mut self, connection: usize, mut frames: &[u8]) {
-        while self.may_refuse
-            && let Ok(Some((frame, len))) = first_frame(frames)
-        {
-            let (first, rest) = frames.split_at(len);
-            let key = (connection, frame.request_id);
-            self.pending.insert(key, first.to_vec());
-            frames = rest;
-        }
+    pub(super) fn has_pending(&self, connection: usize) -> bool {
+        self.pending
+            .range((connection, 0)..=(connection, u32::MAX))
+            .next()
+            .is_some()
     }
 
-    /// Forgets an accepted registration.
-    pub(crate) fn on_accepted(&mut self, connection: usize, request_id: u32) {
-        self.pending.remove(&(connection, request_id));
-    }
-
-    /// Appends a refused frame to `out` for a retry. Returns false if the server was not allowed to
-    /// refuse it.
-    pub(crate) fn retry(&mut self, connection: usize, request_id: u32, out: &mut Vec<u8>) -> bool {
-        let Some(frame) = self.pending.get(&(connection, request_id)) else {
-            return false;
+    /// Returns the request id by which the scenario knows a frame. For a temporary refusal it returns `None`,
+    /// and appends the request to `out`.
+    pub(super) fn on_frame(
+        &mut self,
+        connection: usize,
+        frame: &Frame<'_>,
+        out: &mut Vec<u8>,
+    ) -> Option<u32> {
+        let key = (connection, frame.request_id);
+        let (Kind::Response { .. }, Entry::Occupied(request)) =
+            (&frame.kind, self.pending.entry(key))
+        else {
+            return Some(frame.request_id);
         };
-        out.extend_from_slice(frame);
-        self.count += 1;
-        true
+        if is_overloaded(frame) || self.repeats_any_refusal && !is_accepted(frame) {
+            wire::append_as(out, request.get(), frame.request_id);
+            self.count += 1;
+            return None;
+        }
+        Some(wire::request_id_of(&request.remove()))
     }
+}
+
+/// Whether a response is a refusal for overload. The message is its last field, so it needs no decoding.
+pub(crate) fn is_overloaded(response: &Frame<'_>) -> bool {
+    response.content.ends_with(OVERLOADED.as_bytes())
 }
 
 #[cfg(test)]
 mod tests {
+    use rollcall_core::protocol::sofa::register_response::write_retry;
+
     use super::*;
-    use crate::harness::wire;
 
-    fn heartbeats() -> [Vec<u8>; 2] {
-        [1, 2].map(|request_id| {
-            let mut frame = Vec::new();
-            wire::heartbeat(request_id, &mut frame);
-            frame
-        })
+    fn subscription(number: usize) -> Vec<u8> {
+        let registration = wire::Registration {
+            data_id: "service".to_owned(),
+            register_id: wire::register_id(2, number),
+            version: 1,
+        };
+        let mut frame = Vec::new();
+        registration.subscribe(1, &mut frame);
+        frame
+    }
+
+    fn decoded(bytes: &[u8]) -> Frame<'_> {
+        first_frame(bytes).expect("valid").expect("complete").0
+    }
+
+    /// Returns the retry, if there is one.
+    fn refuse(retries: &mut Retries, request: &[u8], reason: &str) -> Option<Vec<u8>> {
+        let (mut response, mut out) = (Vec::new(), Vec::new());
+        write_retry(&mut response, &decoded(request), reason);
+        retries
+            .on_frame(7, &decoded(&response), &mut out)
+            .is_none()
+            .then_some(out)
     }
 
     #[test]
-    fn a_refused_frame_is_retried_until_it_is_accepted() {
-        let [first, second] = heartbeats();
-        let mut retries = Retries::new(Kind::Sofaregistry);
-        retries.on_sent(7, &[first, second.clone()].concat());
-        let mut out = Vec::new();
+    fn overload_repeats_the_refused_one_of_two_requests_with_the_same_id() {
+        let mut retries = Retries::default();
+        let [first, second] = [1, 2].map(|it| retries.track(7, &subscription(it)));
 
-        assert!(retries.retry(7, 2, &mut out));
-        assert_eq!(out, second);
-        retries.on_accepted(7, 2);
-
-        assert!(!retries.retry(7, 2, &mut out));
-        assert!(!retries.retry(8, 1, &mut out));
-        assert_eq!(retries.count, 1);
+        for request in [&second, &first, &second] {
+            assert_eq!(
+                refuse(&mut retries, request, OVERLOADED).as_ref(),
+                Some(request)
+            );
+        }
+        assert_eq!(retries.count, 3);
+        let mut last = Vec::new();
+        write_retry(&mut last, &decoded(&second), "invalid");
+        assert_eq!(
+            retries.on_frame(7, &decoded(&last), &mut Vec::new()),
+            Some(1)
+        );
     }
 
     #[test]
-    fn rollcall_must_not_refuse() {
-        let mut retries = Retries::new(Kind::Rollcall);
+    fn another_refusal_is_final_unless_the_server_may_refuse() {
+        for repeats_any_refusal in [false, true] {
+            let mut retries = Retries {
+                repeats_any_refusal,
+                ..Retries::default()
+            };
+            let request = retries.track(7, &subscription(1));
 
-        retries.on_sent(7, &heartbeats().concat());
+            let retry = refuse(&mut retries, &request, "unknown connection");
 
-        assert!(!retries.retry(7, 1, &mut Vec::new()));
+            assert_eq!(retry.is_some(), repeats_any_refusal);
+            assert_eq!(retries.has_pending(7), repeats_any_refusal);
+        }
     }
 }

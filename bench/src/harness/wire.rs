@@ -142,19 +142,24 @@ pub(crate) fn random_text(change: u64, bytes: usize) -> String {
 /// Builds a stand-in for a version 1 push that is too large to decode. It has the request id but no
 /// content.
 pub(crate) fn oversized_push(frame: &[u8]) -> Frame<'_> {
-    let mut request_id = [0; 4];
-    request_id.copy_from_slice(&frame[REQUEST_ID_AT..][..4]);
     Frame {
         protocol: Protocol::V1,
         kind: Kind::Request {
             timeout_ms: TIMEOUT_MS,
         },
         codec: rollcall_core::protocol::bolt::CODEC_HESSIAN,
-        request_id: u32::from_be_bytes(request_id),
+        request_id: request_id_of(frame),
         class: received_data::CLASS.as_bytes(),
         header: &[],
         content: &[],
     }
+}
+
+/// The request id of a complete version 1 frame.
+pub(crate) fn request_id_of(frame: &[u8]) -> u32 {
+    let mut request_id = [0; 4];
+    request_id.copy_from_slice(&frame[REQUEST_ID_AT..][..4]);
+    u32::from_be_bytes(request_id)
 }
 
 /// Appends a prepared frame with the given request id.

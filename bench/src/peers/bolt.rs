@@ -9,6 +9,7 @@ use super::{PUBLISHER, PubSubProtocol, Received};
 use crate::harness::clients::first_frame;
 use crate::harness::kind::Kind;
 use crate::harness::passive_clients::is_accepted;
+use crate::harness::retries::is_overloaded;
 use crate::harness::wire::{self, ExpectedList, Registration};
 
 const DATA_ID: &str = "com.example.Fanout:1.0@DEFAULT";
@@ -21,6 +22,8 @@ pub(super) struct Bolt {
     register_ids: Vec<String>,
     /// `None` before the first change.
     expected: Option<ExpectedList>,
+    /// The publisher's latest request, for a retry.
+    last_change: Vec<u8>,
 }
 
 impl Bolt {
@@ -33,13 +36,16 @@ impl Bolt {
                 .map(|number| wire::register_id(2, number))
                 .collect(),
             expected: None,
+            last_change: Vec::new(),
         }
     }
 
     /// SOFARegistry refuses a registration that arrives before another thread has recorded the
-    /// connection. Its clients retry.
-    fn may_retry(&self, connection: usize) -> bool {
-        self.kind == Kind::Sofaregistry && connection != PUBLISHER && self.expected.is_none()
+    /// connection. Rollcall refuses one in overload. Their clients retry.
+    fn may_retry(&self, connection: usize, refusal: &Frame<'_>) -> bool {
+        let is_early =
+            self.kind == Kind::Sofaregistry && connection != PUBLISHER && self.expected.is_none();
+        is_early || is_overloaded(refusal)
     }
 
     fn on_push(&self, subscriber: usize, frame: &Frame<'_>) -> Received {
@@ -77,7 +83,9 @@ impl PubSubProtocol for Bolt {
             version: i64::try_from(change).expect("a run ends"),
         };
         let request_id = u32::try_from(change).expect("a run ends");
-        registration.publish(request_id, &boxes, out);
+        self.last_change.clear();
+        registration.publish(request_id, &boxes, &mut self.last_change);
+        out.extend_from_slice(&self.last_change);
         self.expected = Some(ExpectedList::new(DATA_ID, boxes));
     }
 
@@ -108,8 +116,12 @@ impl PubSubProtocol for Bolt {
             }
             FrameKind::HeartbeatAck { .. } => Received::Pong,
             FrameKind::Response { .. } if is_accepted(&frame) => Received::Nothing,
-            FrameKind::Response { .. } if self.may_retry(connection) => {
-                self.subscribe(connection, out);
+            FrameKind::Response { .. } if self.may_retry(connection, &frame) => {
+                if connection == PUBLISHER {
+                    out.extend_from_slice(&self.last_change);
+                } else {
+                    self.subscribe(connection, out);
+                }
                 Received::Nothing
             }
             _ => Received::Wrong,

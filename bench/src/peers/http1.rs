@@ -44,9 +44,9 @@ pub(super) fn head(bytes: &[u8]) -> io::Result<Option<Head>> {
     }
 }
 
-/// Returns the body of the first response and the response's length, if it is complete.
+/// Returns the body of the first response and the response's length, if it is complete. It may have any status.
 pub(super) fn response(bytes: &[u8]) -> io::Result<Option<(Cow<'_, [u8]>, usize)>> {
-    head(bytes)?.map_or(Ok(None), |head| body(&head, bytes))
+    any_head(bytes)?.map_or(Ok(None), |head| body(&head, bytes))
 }
 
 /// The same for a response whose head is parsed.

@@ -66,7 +66,7 @@ pub(super) const GLOSSARY: &[(&str, &str)] = &[
     ),
     (
         "sent_again",
-        "Registrations that SOFARegistry refused because it had not noted their connection yet, sent again as its clients do; any other refusal makes the result invalid.",
+        "Registrations that SOFARegistry refused because it had not noted their connection yet, or Rollcall for overload, sent again as real clients do; any other refusal makes the result invalid.",
     ),
     (
         "repeats",

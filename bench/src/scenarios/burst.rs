@@ -1,5 +1,5 @@
-//! The `burst` scenario: many connections send many registrations at once. None may be refused, and
-//! each must get a response before the client's timeout.
+//! The `burst` scenario: many connections send many registrations at once. None may be refused
+//! for good, and each must get a response before the client's timeout.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -66,7 +66,7 @@ fn burst(target: &Target, options: &Burst, round: usize) -> io::Result<BurstResp
     let expected = options.connections * options.registrations;
     responses.start = Instant::now();
     for (connection, frames) in bursts.iter().enumerate() {
-        clients.send(connection, frames)?;
+        clients.register(connection, frames)?;
     }
     clients.poll_until(TIMEOUT, &mut responses, |responses| {
         responses.accepted + responses.refused >= expected

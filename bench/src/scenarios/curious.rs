@@ -281,7 +281,7 @@ impl Pushes {
         for connection in clients.connect(target.address, CHANGING)? {
             let mut frame = Vec::new();
             changing(2, connection, 1).subscribe(u32::MAX, &mut frame);
-            clients.send(connection, &frame)?;
+            clients.register(connection, &frame)?;
         }
         let period = Duration::from_secs(1) / rate.max(1);
         let start = Instant::now();
@@ -306,7 +306,7 @@ impl Pushes {
             // Include the version, or a value from an earlier phase could repeat and cause no push.
             let texts = [text.as_str(), &version.to_string()];
             change.publish(0, &texts.into_iter().collect(), &mut frame);
-            clients.send(connection, &frame)?;
+            clients.register(connection, &frame)?;
         }
         clients.poll_until(TIMEOUT, &mut pushes, |pushes| pushes.missing() == 0)?;
         Ok(pushes)

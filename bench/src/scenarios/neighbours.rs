@@ -180,7 +180,7 @@ impl LongList {
         self.changes += 1;
         let mut frame = Vec::new();
         publish(0, self.changes, 1 + self.changes, &mut frame);
-        self.clients.send(0, &frame)?;
+        self.clients.register(0, &frame)?;
         let pushes = self.passive.pushes + LONG_LIST_SUBSCRIBERS;
         let all_have_it = |passive: &PassiveClients| passive.pushes >= pushes;
         if self
@@ -251,7 +251,7 @@ impl RequestLatencies {
             }
             latencies.due.push(due);
             latencies.unanswered += 1;
-            clients.send(number as usize % CONNECTIONS, &encode_request(number, kind))?;
+            clients.register(number as usize % CONNECTIONS, &encode_request(number, kind))?;
         }
         clients.poll_until(TIMEOUT, &mut latencies, |latencies| {
             latencies.unanswered == 0

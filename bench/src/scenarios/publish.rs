@@ -20,6 +20,7 @@ use crate::harness::meter::{self, Meter, Window};
 use crate::harness::options::CommonOptions;
 use crate::harness::passive_clients::is_accepted;
 use crate::harness::progress::Progress;
+use crate::harness::retries::is_overloaded;
 use crate::harness::target::Target;
 use crate::harness::timeline::{Timeline, latency_histogram, nanos};
 use crate::harness::wire::{self, Registration};
@@ -172,7 +173,7 @@ impl Generator {
             };
             registration.subscribe(1, &mut frame);
         }
-        self.clients.send(listener, &frame)?;
+        self.clients.register(listener, &frame)?;
         self.load.subscriber = Some(listener);
         Ok(())
     }
@@ -318,6 +319,10 @@ impl PublishLoad {
     }
 
     fn on_response(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+        if is_overloaded(frame) {
+            let frames = &mut self.senders[connection].frames;
+            return frames[frame.request_id as usize % PUBLISHERS].append(frame.request_id, out);
+        }
         self.answered += 1;
         self.in_flight -= 1;
         // Decoding only one response in 100 keeps the load generator faster than the server.

@@ -17,12 +17,10 @@ use serde_json::json;
 use crate::args::Storm;
 use crate::harness::clients::{Clients, FrameHandler};
 use crate::harness::host::CpuLayout;
-use crate::harness::kind::Kind;
 use crate::harness::meter::{self, Meter, Window};
 use crate::harness::options::CommonOptions;
 use crate::harness::passive_clients::is_accepted;
 use crate::harness::progress::Progress;
-use crate::harness::retries::Retries;
 use crate::harness::target::Target;
 use crate::harness::timeline::{latency_histogram, nanos};
 use crate::harness::wire::{self, Registration};
@@ -58,7 +56,7 @@ pub(crate) fn run(
         for (index, target) in Target::all(common, layout)?.into_iter().enumerate() {
             let frames =
                 Vec::from_iter((0..options.clients).map(|client| client_frames(client, services)));
-            let deployment = Deployment::new(target.kind, options.clients, services);
+            let deployment = Deployment::new(options.clients, services);
             let meter = Meter::start(&target);
             let storm = storm(&target, deployment, &frames)?;
             let window = meter.stop();
@@ -125,13 +123,13 @@ fn storm(
     frames: &[Vec<u8>],
 ) -> io::Result<Deployment> {
     let mut clients = Clients::new()?;
+    clients.retries.repeats_any_refusal = target.kind.has_weaker_guarantees();
     deployment.start = Instant::now();
     for batch in frames.chunks(BATCH) {
         let connections = clients.connect(target.address, batch.len())?;
         for (connection, frames) in connections.zip(batch) {
             deployment.clients[connection].connected_at = Some(Instant::now());
-            deployment.retries.on_sent(connection, frames);
-            clients.send(connection, frames)?;
+            clients.register(connection, frames)?;
         }
         clients.poll(Duration::ZERO, &mut deployment)?;
     }
@@ -139,6 +137,7 @@ fn storm(
         deployment.served == frames.len()
     })?;
     deployment.total = deployment.start.elapsed();
+    deployment.retries = clients.retries.count;
     Ok(deployment)
 }
 
@@ -184,7 +183,7 @@ struct Deployment {
     /// Pushes whose version did not increase.
     stale: usize,
     closed: usize,
-    retries: Retries,
+    retries: usize,
 }
 
 #[derive(Debug)]
@@ -200,7 +199,7 @@ struct Client {
 }
 
 impl Deployment {
-    fn new(kind: Kind, clients: usize, services: usize) -> Self {
+    fn new(clients: usize, services: usize) -> Self {
         let client = |number| Client {
             register_ids: std::array::from_fn(|subscription| {
                 wire::register_id(subscriber(subscription), number)
@@ -226,7 +225,7 @@ impl Deployment {
             wrong: 0,
             stale: 0,
             closed: 0,
-            retries: Retries::new(kind),
+            retries: 0,
         }
     }
 
@@ -292,11 +291,8 @@ impl FrameHandler for Deployment {
                 wire::append_as(out, &self.acknowledgement, frame.request_id);
             }
             FrameKind::Response { .. } if is_accepted(frame) => {
-                self.retries.on_accepted(connection, frame.request_id);
                 self.clients[connection].answered += 1;
                 self.update_served(connection);
-            }
-            FrameKind::Response { .. } if self.retries.retry(connection, frame.request_id, out) => {
             }
             _ => self.refused += 1,
         }
@@ -333,7 +329,7 @@ fn write_rows(first: &ServerResults, server: &ServerResults, options: &Storm, re
             "served_max_ms": ms(last),
             "max_over_median": rounded(last.as_secs_f64() / median.as_secs_f64().max(1e-9)),
             "pushes": storm.pushes,
-            "sent_again": storm.retries.count,
+            "sent_again": storm.retries,
             "server_us_per_client": each(window).map(rounded),
             "server_busy": window.server_busy().map(rounded),
             "client_busy": rounded(window.client_busy()),

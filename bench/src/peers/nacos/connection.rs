@@ -7,6 +7,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
+use rollcall_core::admission::OVERLOADED;
 use serde_json::{Value as Json, json};
 
 use super::payload::{self, SUCCESS};
@@ -89,7 +90,7 @@ impl Connection {
     }
 
     /// Handles a frame. `on_message` gets the type and the body of each successful response, and of
-    /// each request of the server, which is acknowledged here. A refused call is an error.
+    /// each request of the server, which is acknowledged here. A call that is refused for good is an error.
     pub(super) fn on_frame(
         &mut self,
         incoming: &Frame<'_>,
@@ -173,7 +174,9 @@ impl Connection {
             if json["supportAbilityNegotiation"] != true {
                 self.on_set_up(out);
             }
-        } else if json["errorCode"] == UNREGISTERED && self.may_retry() {
+        } else if json["message"] == OVERLOADED
+            || json["errorCode"] == UNREGISTERED && self.may_retry()
+        {
             self.start_call(request, out);
         } else {
             let body = String::from_utf8_lossy(body);
@@ -281,6 +284,16 @@ mod tests {
             received.expect("accepted"),
             [vec![], vec!["InstanceResponse"]]
         );
+    }
+
+    #[test]
+    fn a_call_is_repeated_in_overload() {
+        let (mut connection, _) = checked(false);
+        let refusal = json!({"resultCode": 500, "errorCode": 500, "message": OVERLOADED});
+
+        let received = receive(&mut connection, 5, "ErrorResponse", &refusal);
+
+        assert_eq!(received.expect("repeated")[0], ["InstanceRequest"]);
     }
 
     #[test]

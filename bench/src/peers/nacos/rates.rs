@@ -3,6 +3,7 @@
 
 use std::io;
 
+use rollcall_core::admission::OVERLOADED;
 use serde_json::json;
 
 use super::connection::Connection;
@@ -133,16 +134,21 @@ impl RequestProtocol for Heartbeats {
 
     fn parse_message(
         &mut self,
-        _: usize,
+        connection: usize,
         bytes: &[u8],
-        _: &mut Vec<u8>,
+        out: &mut Vec<u8>,
     ) -> io::Result<Option<(usize, bool)>> {
         let Some((body, len)) = http1::response(bytes)? else {
             return Ok(None);
         };
-        match memchr::memmem::find(&body, b"clientBeatInterval") {
-            Some(_) => Ok(Some((len, true))),
-            None => Err(invalid(String::from_utf8_lossy(&body))),
+        let has = |text: &str| memchr::memmem::find(&body, text.as_bytes()).is_some();
+        if has("clientBeatInterval") {
+            Ok(Some((len, true)))
+        } else if has(OVERLOADED) {
+            self.write_request(connection, out);
+            Ok(Some((len, false)))
+        } else {
+            Err(invalid(String::from_utf8_lossy(&body)))
         }
     }
 }

@@ -82,7 +82,7 @@ impl ChangeProbe {
                 let registration = registration(data_id, kind, *service, 1);
                 registration.subscribe_in(Scope::Global, request_id(*service), &mut frames);
             }
-            probe.clients.send(connection, &frames)?;
+            probe.clients.register(connection, &frames)?;
         }
         probe.wait(ProbeState::is_delivered)?;
         Ok(probe)
@@ -102,7 +102,7 @@ impl ChangeProbe {
             let registration = registration(data_id, 1, service, self.version);
             registration.publish(request_id(service), &boxes, &mut frames);
         }
-        self.clients.send(PUBLISHER, &frames)
+        self.clients.register(PUBLISHER, &frames)
     }
 
     /// Waits until the latest change is acknowledged and has reached all subscribers.

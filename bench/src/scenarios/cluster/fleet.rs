@@ -276,7 +276,7 @@ impl Fleet {
                     self.state.of_connection.push(member);
                     self.state.members[member].connection = Some(connection.start);
                     let frames = self.state.registrations(member);
-                    self.clients.send(connection.start, &frames)?;
+                    self.clients.register(connection.start, &frames)?;
                 }
                 Err(error) if is_unreachable(&error) => {
                     self.due.push((now + RETRY_DELAY, member, tries + 1))

@@ -160,7 +160,7 @@ impl BackgroundLoad {
             frames.clear();
             self.write_registration(number, version, &mut frames);
             self.clients
-                .send(number / PUBLISHERS_PER_CONNECTION, &frames)?;
+                .register(number / PUBLISHERS_PER_CONNECTION, &frames)?;
         }
         self.changed = due;
         self.clients.poll(Duration::ZERO, &mut self.passive)?;

@@ -169,7 +169,7 @@ impl BusyService {
         let boxes: Boxes = [text.as_str()].into_iter().collect();
         registration(1, change as i64 + 1).publish(change as u32, &boxes, &mut frame);
         self.published_at.push(Instant::now());
-        self.clients.send(0, &frame)
+        self.clients.register(0, &frame)
     }
 
     /// Handles input for at most `within`. Returns whether the subscriber has this change.
