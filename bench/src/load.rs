@@ -21,6 +21,7 @@ pub(crate) mod output;
 pub(crate) mod phases;
 mod plan;
 mod probe;
+mod ramp;
 pub(crate) mod result;
 mod schedule;
 pub(crate) mod tally;

@@ -4,7 +4,7 @@
 mod bolt;
 mod etcd;
 pub(crate) mod http1;
-mod http2;
+pub(crate) mod http2;
 pub(crate) mod nacos;
 mod nats;
 mod redis;

@@ -11,6 +11,7 @@ use crate::load::workload::{Preset, Workload};
 const EXAMPLES: &str = "Examples:
   rollcall-bench run                 start three local nodes, and load them for 30 s
   rollcall-bench run deploy --target n1,n2,n3 --html deploy.html
+  rollcall-bench run --ramp --operation query --target n1,n2,n3
   rollcall-bench run --workload shop.toml --target n1,n2,n3 --tls-ca nodes-ca.pem
 
 The exit code is 1 if a list was wrong or the run failed, and 2 for a wrong option or workload.";
@@ -32,6 +33,9 @@ pub(crate) struct Run {
     /// Number of local nodes to start without --target [default: 3].
     #[arg(long, value_name = "N", conflicts_with = "target", value_parser = clap::value_parser!(u8).range(1..=7))]
     pub(crate) nodes: Option<u8>,
+    /// Write the plot of --ramp, answered against offered, as an SVG image.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) svg: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) access: Access,
     #[command(flatten)]
@@ -90,6 +94,9 @@ pub(crate) struct Compare {
     pub(crate) a: PathBuf,
     /// Another one.
     pub(crate) b: PathBuf,
+    /// Write the plot of two ramps as an SVG image, with the lines named after the files.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) svg: Option<PathBuf>,
 }
 
 fn namespace(text: &str) -> Result<String, &'static str> {

@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
 
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
@@ -25,5 +26,17 @@ pub(crate) fn check() -> io::Result<()> {
         Err(io::Error::other("stopped by a signal"))
     } else {
         Ok(())
+    }
+}
+
+/// Sleeps until the deadline, or fails soon after a signal.
+pub(crate) fn sleep_until(deadline: Instant) -> io::Result<()> {
+    const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+    loop {
+        check()?;
+        match deadline.checked_duration_since(Instant::now()) {
+            Some(left) => std::thread::sleep(left.min(CHECK_INTERVAL)),
+            None => return Ok(()),
+        }
     }
 }

@@ -3,6 +3,7 @@
 mod caller;
 mod consumer;
 mod providers;
+mod ramp_calls;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,12 +23,15 @@ use super::workload::Protocol;
 use caller::{Caller, backoff};
 use consumer::Consumer;
 use providers::Providers;
+use ramp_calls::RampCalls;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Client {
     caller: Rc<Caller>,
     pub(super) providers: Rc<Providers>,
+    /// `None` unless it takes part in a ramp.
+    pub(super) ramp_calls: Option<Rc<RampCalls>>,
     consumers: RefCell<BTreeMap<usize, Rc<Consumer>>>,
     must_reconnect: Notify,
     /// Since when it has been without a link that it had.
@@ -37,8 +41,10 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn start(run: &Arc<Run>, number: usize) -> Rc<Self> {
         let caller = Rc::new(Caller::new(run, number));
+        let providers = Providers::start(&caller);
         let client = Rc::new(Self {
-            providers: Providers::start(&caller),
+            ramp_calls: RampCalls::new(&caller, &providers),
+            providers,
             caller,
             consumers: RefCell::default(),
             must_reconnect: Notify::new(),
@@ -170,7 +176,7 @@ impl Client {
             let due_at = Instant::now();
             if self.caller.role().protocol == Protocol::Http {
                 self.providers.renew(due_at);
-            } else if !self.caller.dialer.is_stalled.get() {
+            } else if !self.caller.dialer.is_stalled.get() && !self.caller.was_answered.take() {
                 if link.call(Request::Ping).await.is_err()
                     && let Err(failure) = link.call(Request::Ping).await
                     && !self.caller.dialer.is_stalled.get()

@@ -11,6 +11,7 @@ use super::findings::Findings;
 use super::ledger::Ledger;
 use super::list::Scanner;
 use super::plan::Plan;
+use super::ramp::slices::Slices;
 use super::tally::Tally;
 
 pub(super) struct Run {
@@ -26,6 +27,8 @@ pub(super) struct Run {
     /// A consumer has had a wrong list. It becomes a finding when it ends.
     pub(super) has_faults: AtomicBool,
     pub(super) is_cleaning_up: AtomicBool,
+    /// When the setup ended.
+    pub(super) measured_from: OnceLock<Instant>,
     /// One for each worker thread.
     pub(super) threads: Vec<ThreadState>,
 }
@@ -34,6 +37,7 @@ pub(super) struct Run {
 #[repr(align(128))]
 pub(super) struct ThreadState {
     tally: Mutex<Tally>,
+    pub(super) slices: Mutex<Slices>,
     /// The numbers of changes, queries, reconnects and first subscriptions that have begun and ended.
     begun: AtomicU64,
     ended: AtomicU64,
@@ -54,6 +58,7 @@ impl Run {
             findings: Mutex::default(),
             token: Mutex::default(),
             denial: OnceLock::new(),
+            measured_from: OnceLock::new(),
             has_faults: AtomicBool::new(false),
             is_cleaning_up: AtomicBool::new(false),
         }
@@ -84,6 +89,13 @@ impl Run {
 
     pub(super) fn is_cleaning_up(&self) -> bool {
         self.is_cleaning_up.load(Ordering::Relaxed)
+    }
+
+    /// The time from the end of the setup until `at`.
+    pub(super) fn time_of(&self, at: Instant) -> Duration {
+        self.measured_from
+            .get()
+            .map_or(Duration::ZERO, |&from| at - from)
     }
 
     /// The number of operations in progress.

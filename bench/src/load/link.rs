@@ -1,6 +1,7 @@
 //! A client's link to the cluster, in any protocol. A link sends each request once; the client repeats it.
 
 mod bolt;
+mod connection;
 mod grpc;
 pub(super) mod http;
 mod message;
@@ -41,6 +42,19 @@ impl Link {
                 Self::Http(HttpLink::new(dialer, node)),
                 Box::pin(std::future::pending()),
             )),
+        }
+    }
+
+    /// Sends a request to one node, for a caller with its own deadline. Only an HTTP link can choose the node.
+    pub(super) async fn attempt(
+        &self,
+        request: Request<'_>,
+        node: usize,
+    ) -> Result<Reply, Failure> {
+        match self {
+            Self::Bolt(link) => link.call(request).await,
+            Self::Grpc(link) => link.call(request).await,
+            Self::Http(link) => Box::pin(link.call_node(node, request)).await,
         }
     }
 

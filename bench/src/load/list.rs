@@ -52,7 +52,7 @@ pub(super) struct Scanner {
 impl Scanner {
     pub(super) fn new(plan: &Plan) -> Self {
         Self {
-            mark: Finder::new(&plan.mark_prefix()).into_owned(),
+            mark: Finder::new(&plan.mark_prefix).into_owned(),
             name: Finder::new(plan.name_prefix()).into_owned(),
             ip: Finder::new(r#""ip":"#),
             port: Finder::new(r#""port":"#),

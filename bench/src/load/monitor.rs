@@ -99,7 +99,8 @@ pub(super) async fn watch(
         };
         samples.total.merge(&tally);
         let elapsed = (ended_at - started_at).as_secs_f64();
-        if elapsed < duration {
+        // A ramp shows its steps instead.
+        if elapsed < duration && !run.plan.workload.ramp {
             status.show(format!(
                 "{elapsed:.0} of {duration} s: {}",
                 sample.describe(run, &samples.total)

@@ -5,10 +5,13 @@ use std::path::Path;
 
 use serde_json::{Value as Json, json};
 
+use super::ramp::display;
+use super::ramp::summary::RampSummary;
 use super::result::{Figures, RunResult};
 use crate::report::table::{Table, cell, heading};
 use crate::report::{Plot, Report, Series, format_number, rounded};
 
+const RAMP_CHAPTER: &str = "ramp";
 const COLUMNS: usize = 100;
 const WRONG_LISTS_PRINTED: usize = 20;
 const ERRORS_PRINTED: usize = 5;
@@ -64,6 +67,11 @@ pub(crate) fn print(result: &RunResult) -> io::Result<()> {
             "These are the first {WRONG_LISTS_PRINTED}. --json and --html list the others too."
         ));
     }
+    if let Some(ramp) = &result.ramp {
+        lines.extend(table_lines(display::step_rows(ramp)));
+        lines.push(String::new());
+        lines.extend(display::key_figures(ramp).iter().map(ToString::to_string));
+    }
     lines.push(String::new());
     let mut errors = Vec::from_iter(&result.errors);
     errors.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
@@ -86,10 +94,18 @@ pub(crate) fn write_html(result: &RunResult, path: &Path) -> io::Result<()> {
         result.problems.clone(),
         result.warnings.clone(),
     );
+    if let Some(ramp) = &result.ramp {
+        for it in display::key_figures(ramp) {
+            page.headline(it.value, it.name.to_owned(), it.detail);
+        }
+        for row in display::step_rows(ramp) {
+            page.row(RAMP_CHAPTER, row);
+        }
+    }
     for it in result
         .operations
         .iter()
-        .filter(|it| it.operation != "generator lag")
+        .filter(|it| result.ramp.is_none() && it.operation != "generator lag")
     {
         let beside = format!(
             "median {} ms; {} a second",
@@ -199,7 +215,10 @@ fn comparable(result: &RunResult) -> Figures {
         ]
         .map(|(name, value)| (format!("{}, {name}", it.operation), json!(value)))
     });
-    operations.chain(result.totals.clone()).collect()
+    let ramp = result.ramp.iter().flat_map(display::comparable);
+    ramp.chain(operations)
+        .chain(result.totals.clone())
+        .collect()
 }
 
 fn side_by_side(column: &str, a: &Figures, b: &Figures) -> Vec<Json> {
@@ -213,7 +232,26 @@ fn side_by_side(column: &str, a: &Figures, b: &Figures) -> Vec<Json> {
         .collect()
 }
 
+/// Writes the plot of answered against offered operations. Each result has a prefix for the name of its line.
+pub(crate) fn write_svg(results: &[(&str, &RunResult)], path: &Path) -> io::Result<()> {
+    let ramps = ramps(results);
+    if ramps.is_empty() {
+        return Err(io::Error::other("--svg needs a result of `run --ramp`"));
+    }
+    std::fs::write(path, display::answered_against_offered(&ramps).to_svg())
+}
+
+fn ramps<'a>(results: &[(&'a str, &'a RunResult)]) -> Vec<(&'a str, &'a RampSummary)> {
+    results
+        .iter()
+        .filter_map(|&(label, it)| Some((label, it.ramp.as_ref()?)))
+        .collect()
+}
+
 fn add_plots(page: &mut Report, results: &[(&str, &RunResult)]) {
+    let ramps = ramps(results);
+    page.plot(RAMP_CHAPTER, display::answered_against_offered(&ramps));
+    page.plot(RAMP_CHAPTER, display::over_time(&ramps));
     for (quantity, title, unit) in PLOTS {
         let series = results.iter().flat_map(|(label, result)| {
             let all = result.timeline.get(quantity).into_iter().flatten();

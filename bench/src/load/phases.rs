@@ -14,10 +14,13 @@ use super::context::{Run, lock};
 use super::findings::Findings;
 use super::monitor::{self, Samples};
 use super::plan::Plan;
+use super::ramp::pacer::Pacer;
+use super::ramp::step::StepOutcome;
 use super::tally::{Counter, Tally};
 use super::worker::{Order, Workers, runtime};
 use super::workload::{Protocol, Workload};
 use super::{probe, schedule};
+use crate::harness::interrupt::sleep_until;
 use crate::harness::meter::{Meter, Window};
 use crate::harness::netns::NetnsGuard;
 use crate::harness::progress::StatusLine;
@@ -38,6 +41,8 @@ pub(crate) struct Outcome {
     pub(crate) findings: Findings,
     /// Operations that were due while too many others were in progress.
     pub(crate) skipped: u64,
+    /// The finished steps of a ramp.
+    pub(super) steps: Vec<StepOutcome>,
     /// Why the run has failed, apart from its findings.
     pub(crate) problems: Vec<String>,
     pub(crate) warnings: Vec<String>,
@@ -123,6 +128,7 @@ impl Phases<'_> {
     }
 
     fn measure(&self) -> io::Result<Outcome> {
+        self.run.measured_from.get_or_init(Instant::now);
         let (run, runtime, setup) = (self.run, runtime()?, self.run.take_tally());
         let ((ready, is_ready), (stop, is_stopped)) = (oneshot::channel(), oneshot::channel());
         thread::scope(|scope| {
@@ -134,8 +140,13 @@ impl Phases<'_> {
             });
             let _ = is_ready.blocking_recv();
             let meter = Meter::of_pids(Some(run.cluster.pids.clone()).filter(|it| !it.is_empty()));
-            let (started_at, mut skipped) = (Instant::now(), 0);
-            let unanswered = self.apply_load(started_at, &mut skipped).and_then(|()| {
+            let (started_at, mut skipped, mut steps) = (Instant::now(), 0, Vec::new());
+            let applied = if run.plan.workload.ramp {
+                Pacer::new(run, &self.workers, &self.status).run(&mut steps)
+            } else {
+                self.apply_load(started_at, &mut skipped)
+            };
+            let unanswered = applied.and_then(|()| {
                 self.complete(Order::Check, "waiting for responses", interrupt::check)
             });
             let window = meter.stop();
@@ -165,6 +176,7 @@ impl Phases<'_> {
                 samples,
                 findings,
                 skipped,
+                steps,
                 problems,
                 warnings: Vec::new(),
             })
@@ -252,14 +264,4 @@ fn probe(run: &Arc<Run>) -> io::Result<Vec<String>> {
     LocalSet::new()
         .block_on(&runtime()?, probe::probe_nodes(run))
         .map_err(io::Error::other)
-}
-
-fn sleep_until(deadline: Instant) -> io::Result<()> {
-    loop {
-        interrupt::check()?;
-        match deadline.checked_duration_since(Instant::now()) {
-            Some(left) => thread::sleep(left.min(POLL_INTERVAL)),
-            None => return Ok(()),
-        }
-    }
 }

@@ -1,5 +1,6 @@
 //! Turns a workload into names and roles: which client provides and consumes which topic.
 
+use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
 use super::workload::{CLIENTS_MAX, Metadata, Protocol, Workload};
@@ -23,6 +24,8 @@ pub(super) struct Instance {
     pub(super) revision: u32,
     /// How often the provider has deregistered. Each generation has its own port.
     pub(super) generation: u32,
+    /// How often a ramp has rewritten it. This changes its content for the server, but not for the checker.
+    pub(super) variant: u32,
 }
 
 impl Instance {
@@ -50,6 +53,8 @@ pub(super) struct Plan {
     pub(super) namespace: String,
     /// The start of every name.
     prefix: String,
+    /// The start of every mark.
+    pub(super) mark_prefix: String,
     /// The stalled clients come last.
     pub(super) clients: Vec<ClientRole>,
     pub(super) nacos_clients: Vec<usize>,
@@ -57,7 +62,7 @@ pub(super) struct Plan {
     offsets: Vec<usize>,
     /// The metadata that all instances have, to be appended to a URL query and to a JSON object.
     pub(super) metadata_query: String,
-    metadata_json: String,
+    pub(super) metadata_members: String,
 }
 
 impl Plan {
@@ -95,10 +100,11 @@ impl Plan {
             run_id,
             namespace: namespace.map_or_else(|| format!("bench-{run_id:08x}"), str::to_owned),
             prefix: format!("bench-{run_id:08x}-"),
+            mark_prefix: format!("z{run_id:08x}_"),
             clients: roles(&workload),
             nacos_clients: Vec::new(),
             offsets: vec![0],
-            metadata_json: pairs
+            metadata_members: pairs
                 .map(|(key, value)| format!(r#","{key}":"{value}""#))
                 .collect(),
             metadata_query,
@@ -154,6 +160,9 @@ impl Plan {
     pub(super) fn is_reader(&self, client: usize) -> bool {
         let (role, workload) = (&self.clients[client], &self.workload);
         !role.consumes.is_empty()
+            || workload
+                .operation
+                .is_some_and(|it| it.is_read() && it.exists_in(role.protocol))
             || role.protocol != Protocol::Bolt
                 && workload.query_rate + workload.config_read_rate > 0.0
     }
@@ -199,27 +208,37 @@ impl Plan {
         &self.prefix
     }
 
-    pub(super) fn mark_prefix(&self) -> String {
-        format!("z{:08x}_", self.run_id)
-    }
-
     /// Identifies an instance in a list. No protocol escapes these characters.
     pub(super) fn mark(&self, it: Instance) -> String {
         let checksum = address_checksum(
             self.ip(it.topic, it.index).to_bits().into(),
             it.port().into(),
         );
-        format!(
-            "{}{}_{}_{}_{checksum}_",
-            self.mark_prefix(),
-            it.topic,
-            it.index,
-            it.revision
-        )
+        let Instance {
+            topic,
+            index,
+            revision,
+            variant,
+            ..
+        } = it;
+        let mut mark = String::with_capacity(2 * MARK_BYTES);
+        let _ = write!(
+            mark,
+            "{}{topic}_{index}_{revision}_{checksum}_",
+            self.mark_prefix
+        );
+        if variant > 0 {
+            let _ = write!(mark, "{variant}");
+        }
+        mark
     }
 
     pub(super) fn metadata_json(&self, it: Instance) -> String {
-        format!(r#"{{"bench":"{}"{}}}"#, self.mark(it), self.metadata_json)
+        format!(
+            r#"{{"bench":"{}"{}}}"#,
+            self.mark(it),
+            self.metadata_members
+        )
     }
 
     pub(super) fn config_content(&self, it: Instance) -> String {

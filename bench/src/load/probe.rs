@@ -10,6 +10,9 @@ use super::link::http::HttpLink;
 use super::link::{Dialer, Failure, Link, Request};
 use super::workload::Protocol;
 
+/// How often a login is sent to an overloaded node.
+const LOGIN_ATTEMPTS: usize = 8;
+
 /// Fails if no node works. Otherwise returns a warning for each that does not.
 pub(super) async fn probe_nodes(run: &Arc<Run>) -> Result<Vec<String>, String> {
     let probes = Vec::from_iter(
@@ -29,7 +32,10 @@ pub(super) async fn probe_nodes(run: &Arc<Run>) -> Result<Vec<String>, String> {
 
 async fn probe_node(dialer: Rc<Dialer>, node: usize) -> Result<(), String> {
     let (http, cluster) = (HttpLink::new(Rc::clone(&dialer), node), &dialer.run.cluster);
-    let explain = |what: &str, protocol, Failure { reason, is_denial }| {
+    let explain = |what: &str, protocol, failure: Failure| {
+        let Failure {
+            reason, is_denial, ..
+        } = failure;
         let advice = match (is_denial, &cluster.tls) {
             (true, _) => "check --key",
             _ if reason.contains("refused") => "check the address and the port",
@@ -41,7 +47,7 @@ async fn probe_node(dialer: Rc<Dialer>, node: usize) -> Result<(), String> {
             cluster.nodes[node].address(protocol)
         )
     };
-    http.log_in(node)
+    log_in(&http, node)
         .await
         .map_err(|it| explain("login", Protocol::Http, it))?;
     for protocol in dialer.run.plan.workload.protocols.used() {
@@ -53,9 +59,22 @@ async fn probe_node(dialer: Rc<Dialer>, node: usize) -> Result<(), String> {
                 http.call_node(node, Request::Query(0)).await.map(drop),
             ),
         };
-        result.map_err(|it| explain(what, protocol, it))?;
+        // An overloaded node has understood the request.
+        if let Some(failure) = result.err().filter(|it| !it.is_overload()) {
+            return Err(explain(what, protocol, failure));
+        }
     }
     Ok(())
+}
+
+async fn log_in(http: &HttpLink, node: usize) -> Result<(), Failure> {
+    for _ in 1..LOGIN_ATTEMPTS {
+        match http.log_in(node).await {
+            Err(failure) if failure.is_overload() => {}
+            result => return result,
+        }
+    }
+    http.log_in(node).await
 }
 
 async fn ping(dialer: &Rc<Dialer>, protocol: Protocol, node: usize) -> Result<(), Failure> {

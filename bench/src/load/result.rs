@@ -9,6 +9,7 @@ use serde_json::{Map, Value as Json, json};
 use super::findings::Finding;
 use super::monitor::Sample;
 use super::phases::Outcome;
+use super::ramp::summary::RampSummary;
 use super::tally::{Counter, Timing};
 use crate::report::{quantile_ms, rounded};
 
@@ -29,6 +30,8 @@ pub(crate) struct RunResult {
     pub(super) namespace: String,
     pub(super) workload: Figures,
     pub(super) operations: Vec<OperationResult>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) ramp: Option<RampSummary>,
     pub(super) totals: Figures,
     pub(super) servers: BTreeMap<String, ServerResult>,
     pub(super) errors: BTreeMap<String, u64>,
@@ -96,6 +99,7 @@ impl RunResult {
             namespace: run.plan.namespace.clone(),
             workload: figures(&json!(run.plan.workload)),
             operations: operations(outcome),
+            ramp: None,
             totals: Figures::new(),
             servers: BTreeMap::new(),
             errors: total.errors.clone(),
@@ -124,7 +128,22 @@ impl RunResult {
         result
             .wrong_lists
             .sort_by(|a, b| a.at_seconds.total_cmp(&b.at_seconds));
+        result.add_ramp(outcome);
         result
+    }
+
+    fn add_ramp(&mut self, outcome: &Outcome) {
+        let Some(operation) = outcome.run.plan.workload.operation else {
+            return;
+        };
+        let ramp = RampSummary::new(operation, &outcome.steps);
+        self.warnings.extend(ramp.warnings());
+        if ramp.capacity_per_second.is_none() {
+            self.valid = false;
+            self.problems
+                .push("the ramp found no rate that is answered in time".to_owned());
+        }
+        self.ramp = Some(ramp);
     }
 
     fn totals(&self, outcome: &Outcome) -> Figures {
@@ -320,5 +339,11 @@ fn load_warnings(outcome: &Outcome) -> impl Iterator<Item = String> {
     });
     let debug = cfg!(debug_assertions)
         .then(|| "this is a debug build, so its timings are not representative".to_owned());
-    [limited, missed, debug].into_iter().flatten()
+    // A ramp exceeds the limits on purpose, and has its own warnings.
+    let has_fixed_rates = !outcome.run.plan.workload.ramp;
+    [limited, missed]
+        .into_iter()
+        .flatten()
+        .filter(move |_| has_fixed_rates)
+        .chain(debug)
 }

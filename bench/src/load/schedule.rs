@@ -14,6 +14,8 @@ pub(super) enum Operation {
     Change(usize, Step),
     Query(usize),
     Reconnect,
+    /// This many operations of a ramp.
+    Ramp(usize),
 }
 
 #[derive(Clone, Copy)]

@@ -129,6 +129,10 @@ async fn serve(run: &Arc<Run>, thread: usize, mut commands: mpsc::Receiver<Comma
                     }
                     Operation::Query(topic) => client.query(topic, due_at),
                     Operation::Reconnect => client.reconnect(due_at),
+                    Operation::Ramp(count) => client
+                        .ramp_calls
+                        .iter()
+                        .for_each(|it| it.start(count, due_at)),
                 }
             }
             Some(Command::All(order, reply)) => _ = reply.send(carry_out(order, &clients)),

@@ -1,6 +1,7 @@
 //! A workload: its sizes and rates, from a preset, a TOML file and flags.
 
 mod protocols;
+mod ramp_operation;
 
 use std::path::Path;
 
@@ -8,6 +9,7 @@ use clap::{Parser, ValueEnum};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use protocols::{Protocol, ProtocolMix};
+pub(crate) use ramp_operation::RampOperation;
 
 /// The addresses of all clients fit in 198.18.0.0/15, which is reserved for benchmarks.
 pub(super) const CLIENTS_MAX: usize = 100_000;
@@ -92,6 +94,16 @@ pub(crate) struct Workload {
     #[arg(long, default_value_t = 15.0, value_name = "SECONDS", value_parser = seconds)]
     #[serde(deserialize_with = "seconds_in_file")]
     pub(crate) tolerance: f64,
+    /// Find the highest rate of one operation that is answered within 3 s, overload the cluster, and time its recovery.
+    ///
+    /// The ramp replaces all rates, and has its own defaults: 500 clients, no consumers and about 90 s.
+    #[arg(long)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ramp: bool,
+    /// The operation of --ramp [default: the one with the highest rate in the workload].
+    #[arg(long)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) operation: Option<RampOperation>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
@@ -191,20 +203,28 @@ impl Workload {
             read_file(path).map_err(|why| format!("workload file {}: {why}", path.display()))
         };
         let layers = [preset.map(Preset::keys), file.map(read).transpose()?];
-        let mut keys = toml::Table::try_from(self).map_err(|it| it.to_string())?;
-        keys.extend(
-            layers
-                .into_iter()
-                .flatten()
-                .flatten()
-                .filter(|(key, _)| !is_flag(key)),
-        );
-        let workload: Self = keys.try_into().map_err(|it| it.to_string())?;
+        let over = |defaults: toml::Table| -> Result<Self, String> {
+            let mut keys = toml::Table::try_from(self).map_err(|it| it.to_string())?;
+            let given = layers.iter().flatten().cloned().flatten();
+            keys.extend(
+                defaults
+                    .into_iter()
+                    .chain(given)
+                    .filter(|(key, _)| !is_flag(key)),
+            );
+            keys.try_into().map_err(|it| it.to_string())
+        };
+        let mut workload = over(toml::Table::new())?;
+        if workload.ramp {
+            let operation = RampOperation::of(&workload);
+            workload = operation.replace_rates(over(operation.default_keys())?);
+        }
         workload.validate().map(|()| workload)
     }
 
     pub(super) fn validate(&self) -> Result<(), String> {
         self.check_ranges()?;
+        self.operation.map_or(Ok(()), |it| it.check(self))?;
         let (has_nacos, has_grpc) = (
             self.protocols.has_nacos(),
             self.protocols.weight(Protocol::Grpc) > 0,

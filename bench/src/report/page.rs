@@ -200,7 +200,7 @@ fn colour(names: &[&str], name: &str) -> String {
 fn own_class(name: &str) -> Option<&'static str> {
     match name {
         "rollcall" => Some("series product"),
-        "floor" => Some("series yardstick dashed"),
+        "floor" | "ideal" => Some("series yardstick dashed"),
         "floor+acks" | "toy" => Some("series yardstick"),
         _ => None,
     }

@@ -26,6 +26,15 @@ const FEW: usize = 60;
 /// The quantiles listed below a distribution plot.
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999)];
 
+/// The room for the title and the legend in an image file.
+const IMAGE_HEADER: f64 = 48.0;
+/// The style of an image file. Its first series is a reference line.
+const IMAGE_STYLE: &str = "text{font:12px sans-serif;fill:#5b6675}\
+    .title{font-size:14px;font-weight:600;fill:#1b2430}\
+    .x,.label{text-anchor:middle}.y{text-anchor:end}.grid{stroke:#e9ecf0}\
+    polyline{fill:none;stroke:currentColor;stroke-width:2}circle{fill:currentColor}\
+    .s0{color:#8791a0;stroke-dasharray:5 4}.s1{color:#2457d6}.s2{color:#d9480f}";
+
 /// A line plot.
 #[derive(Debug)]
 pub(crate) struct Plot {
@@ -191,6 +200,45 @@ impl Plot {
 
     /// Renders the plot with its legend. `colour` maps a series name to its CSS class.
     pub(super) fn draw(&self, colour: &dyn Fn(&str) -> String) -> Markup {
+        html! {
+            figure.plot {
+                figcaption { (self.title) }
+                @if self.quantiles.is_empty() { (self.legend(colour)) }
+                svg viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) role="img" aria-label=(self.title) {
+                    (self.axes_and_lines(colour))
+                }
+                @if !self.quantiles.is_empty() { (self.quantile_table(colour)) }
+            }
+        }
+    }
+
+    /// Renders the plot as an image file with its own title, legend and colors.
+    pub(crate) fn to_svg(&self) -> String {
+        let colour =
+            |name: &str| format!("s{}", self.names().position(|it| it == name).unwrap_or(0));
+        let (height, spacing) = (
+            IMAGE_HEADER + HEIGHT,
+            (WIDTH - LEFT) / self.series.len() as f64,
+        );
+        let image = html! {
+            svg xmlns="http://www.w3.org/2000/svg" width=(WIDTH) height=(height) viewBox=(format!("0 0 {WIDTH} {height}")) role="img" {
+                title { (self.title) }
+                style { (IMAGE_STYLE) }
+                rect width="100%" height="100%" fill="#fff" {}
+                text.title x=(LEFT) y="20" { (self.title) }
+                @for (number, name) in self.names().enumerate() {
+                    g class=(colour(name)) transform=(format!("translate({:.0} 38)", LEFT + spacing * number as f64)) {
+                        polyline points="0,0 22,0" {}
+                        text x="28" y="4" { (name) }
+                    }
+                }
+                g transform=(format!("translate(0 {IMAGE_HEADER})")) { (self.axes_and_lines(&colour)) }
+            }
+        };
+        image.into_string() + "\n"
+    }
+
+    fn axes_and_lines(&self, colour: &dyn Fn(&str) -> String) -> Markup {
         let points = || {
             self.series
                 .iter()
@@ -209,37 +257,30 @@ impl Plot {
         };
         let (left, bottom) = (LEFT, HEIGHT - BOTTOM);
         html! {
-            figure.plot {
-                figcaption { (self.title) }
-                @if self.quantiles.is_empty() { (self.legend(colour)) }
-                svg viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) role="img" aria-label=(self.title) {
-                    @for (value, name) in y.ticks() {
-                        @let (_, at) = position((0.0, value));
-                        line.grid x1=(left) x2=(WIDTH - RIGHT) y1=(at) y2=(at) {}
-                        text.y x=(left - 6.0) y=(at + 4.0) { (name) }
-                    }
-                    @for (value, name) in x.ticks() {
-                        @let (at, _) = position((value, 0.0));
-                        line.grid x1=(at) x2=(at) y1=(TOP) y2=(bottom) {}
-                        text.x x=(at) y=(bottom + 16.0) { (name) }
-                    }
-                    text.x x=((left + WIDTH - RIGHT) / 2.0) y=(HEIGHT - 6.0) { (self.x.label) }
-                    text.label transform=(format!("translate(12 {}) rotate(-90)", (TOP + bottom) / 2.0)) { (self.y.label) }
-                    @for (number, (value, what)) in self.events.iter().enumerate() {
-                        @let (at, _) = position((*value, 0.0));
-                        line.event x1=(at) x2=(at) y1=(TOP) y2=(bottom) {}
-                        // In the right half, put the label before the marker so that it fits.
-                        @let (class, x) = if at < WIDTH / 2.0 { ("event", at + 4.0) } else { ("event before", at - 4.0) };
-                        text class=(class) x=(x) y=(TOP + 12.0 + EVENT_LINE * (number % EVENT_LINES) as f64) { (what) }
-                    }
-                    @for series in &self.series {
-                        g class=(colour(&series.name)) {
-                            title { (series.name) }
-                            @for line in &series.lines { (draw_line(line.iter().map(|point| position(*point)))) }
-                        }
-                    }
+            @for (value, name) in y.ticks() {
+                @let (_, at) = position((0.0, value));
+                line.grid x1=(left) x2=(WIDTH - RIGHT) y1=(at) y2=(at) {}
+                text.y x=(left - 6.0) y=(at + 4.0) { (name) }
+            }
+            @for (value, name) in x.ticks() {
+                @let (at, _) = position((value, 0.0));
+                line.grid x1=(at) x2=(at) y1=(TOP) y2=(bottom) {}
+                text.x x=(at) y=(bottom + 16.0) { (name) }
+            }
+            text.x x=((left + WIDTH - RIGHT) / 2.0) y=(HEIGHT - 6.0) { (self.x.label) }
+            text.label transform=(format!("translate(12 {}) rotate(-90)", (TOP + bottom) / 2.0)) { (self.y.label) }
+            @for (number, (value, what)) in self.events.iter().enumerate() {
+                @let (at, _) = position((*value, 0.0));
+                line.event x1=(at) x2=(at) y1=(TOP) y2=(bottom) {}
+                // In the right half, put the label before the marker so that it fits.
+                @let (class, x) = if at < WIDTH / 2.0 { ("event", at + 4.0) } else { ("event before", at - 4.0) };
+                text class=(class) x=(x) y=(TOP + 12.0 + EVENT_LINE * (number % EVENT_LINES) as f64) { (what) }
+            }
+            @for series in &self.series {
+                g class=(colour(&series.name)) {
+                    title { (series.name) }
+                    @for line in &series.lines { (draw_line(line.iter().map(|point| position(*point)))) }
                 }
-                @if !self.quantiles.is_empty() { (self.quantile_table(colour)) }
             }
         }
     }

@@ -79,12 +79,18 @@ pub(crate) fn workload(
         options.file.as_deref(),
         is_flag,
     )?;
+    if options.svg.is_some() && !workload.ramp {
+        return Err("--svg needs --ramp".to_owned());
+    }
     phases::check(&workload).map(|()| workload)
 }
 
 /// Returns whether the run has passed.
 pub(crate) fn run(common: &CommonOptions, options: &Run, workload: Workload) -> io::Result<bool> {
-    for path in [&common.json, &common.html].into_iter().flatten() {
+    for path in [&common.json, &common.html, &options.svg]
+        .into_iter()
+        .flatten()
+    {
         check_writable(path).map_err(about(path))?;
     }
     interrupt::listen()?;
@@ -125,19 +131,31 @@ pub(crate) fn run(common: &CommonOptions, options: &Run, workload: Workload) -> 
     if let Some(path) = &common.html {
         output::write_html(&result, path).map_err(about(path))?;
     }
+    if let Some(path) = &options.svg {
+        output::write_svg(&[("", &result)], path).map_err(about(path))?;
+    }
     printed.map(|()| result.valid)
 }
 
 pub(crate) fn compare(common: &CommonOptions, options: &Compare) -> io::Result<()> {
     let read = |path: &Path| {
         let text = fs::read_to_string(path).map_err(about(path))?;
-        let result = serde_json::from_str(text.trim_start_matches('\u{feff}'))
+        let result = serde_json::from_str::<RunResult>(text.trim_start_matches('\u{feff}'))
             .map_err(|error| format!("not a result of `run --json`: {error}"));
         result
             .map(|it| (path.display().to_string(), it))
             .map_err(about(path))
     };
-    let page = output::compare([read(&options.a)?, read(&options.b)?])?;
+    let (a, b) = (read(&options.a)?, read(&options.b)?);
+    if let Some(path) = &options.svg {
+        let label = |file: &Path| format!("{}: ", file.file_stem().unwrap_or_default().display());
+        output::write_svg(
+            &[(&label(&options.a), &a.1), (&label(&options.b), &b.1)],
+            path,
+        )
+        .map_err(about(path))?;
+    }
+    let page = output::compare([a, b])?;
     common
         .json
         .iter()

@@ -370,6 +370,40 @@ fn local_nodes_are_started_and_two_results_are_compared() {
 }
 
 #[test]
+fn a_ramp_overloads_a_node_in_every_protocol_and_plots_the_result() {
+    let folder = Folder::new();
+    let line = "run --ramp --nodes 1 --protocols grpc,bolt,http --clients 6 --services 6 --consumers 1 \
+        --poll-interval 1 --duration 5 --json result.json --html result.html --svg result.svg";
+
+    let (summary, _) = finish(folder.spawn(line), 0);
+
+    let ramp = &folder.result()["ramp"];
+    let capacity = ramp["capacity_per_second"].as_f64().expect("a rate");
+    let last_steps = ramp["steps"].as_array().expect("rows").iter().rev().take(2);
+    let percent =
+        |step: &Json| Some((100.0 * step["offered_per_second"].as_f64()? / capacity).round());
+    assert_eq!(
+        Vec::from_iter(last_steps.filter_map(percent)),
+        [50.0, 250.0]
+    );
+    assert!(
+        summary.contains("Recovery at half") && summary.contains("every list was right"),
+        "{summary}"
+    );
+    finish(
+        folder.spawn("compare result.json result.json --svg both.svg"),
+        0,
+    );
+    for file in ["result.html", "result.svg", "both.svg"] {
+        let text = folder.read(file);
+        assert!(
+            text.contains("against offered") && !text.contains("NaN"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn a_mistake_gets_an_error_that_names_it() {
     let (folder, (http, _)) = (Folder::new(), mock::start(Fault::None));
     folder.write("bad.toml", "services = 3\nprovider = 2\n");

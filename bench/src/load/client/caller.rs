@@ -1,5 +1,6 @@
 //! Sends the calls of one client over its current link, and lets them overlap.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,22 +16,31 @@ use crate::load::workload::Protocol;
 /// How many calls of a client overlap. Each HTTP call needs a connection.
 pub(super) const CALLS_MAX: usize = 32;
 const HTTP_CALLS_MAX: usize = 4;
+/// The same in a ramp. Of the 128 streams that Rollcall allows, this leaves some for pushes and health checks.
+const RAMP_CALLS_MAX: usize = 120;
 
 pub(super) struct Caller {
     pub(super) number: usize,
     pub(super) dialer: Rc<Dialer>,
     link: watch::Sender<Option<Rc<Link>>>,
-    permits: Semaphore,
+    pub(super) permits: Semaphore,
+    /// An operation of a ramp has succeeded since the last heartbeat was due.
+    pub(super) was_answered: Cell<bool>,
 }
 
 impl Caller {
     pub(super) fn new(run: &Arc<Run>, number: usize) -> Self {
-        let is_http = run.plan.clients[number].protocol == Protocol::Http;
+        let calls_max = match run.plan.clients[number].protocol {
+            Protocol::Http => HTTP_CALLS_MAX,
+            _ if run.plan.workload.ramp => RAMP_CALLS_MAX,
+            _ => CALLS_MAX,
+        };
         Self {
             number,
             dialer: Dialer::new(run, Some(number)),
             link: watch::Sender::new(None),
-            permits: Semaphore::new(if is_http { HTTP_CALLS_MAX } else { CALLS_MAX }),
+            permits: Semaphore::new(calls_max),
+            was_answered: Cell::new(false),
         }
     }
 
@@ -47,11 +57,17 @@ impl Caller {
         interval.mul_f64((self.number + 1) as f64 / self.run().plan.clients.len() as f64)
     }
 
+    /// Records a latency. An operation of the setup does not count in the measurement, even if it ends there.
     pub(super) fn record(&self, timing: Timing, due_at: Instant) {
-        self.dialer
-            .thread()
-            .tally()
-            .record(timing, due_at.elapsed());
+        let mut tally = self.dialer.thread().tally();
+        if self
+            .run()
+            .measured_from
+            .get()
+            .is_none_or(|&from| due_at >= from)
+        {
+            tally.record(timing, due_at.elapsed());
+        }
     }
 
     /// Returns whether it had a link.
@@ -61,6 +77,9 @@ impl Caller {
 
     /// Waits until the client has a link.
     pub(super) async fn link(&self) -> Rc<Link> {
+        if let Some(link) = &*self.link.borrow() {
+            return Rc::clone(link);
+        }
         let mut changes = self.link.subscribe();
         let link = changes.wait_for(Option::is_some).await;
         link.ok()
@@ -68,27 +87,58 @@ impl Caller {
             .expect("the sender lives")
     }
 
-    /// Makes one attempt. A failure is counted, unless the link has ended, which is counted once.
+    /// Makes one attempt, and counts its failure.
     pub(super) async fn call(
         &self,
         link: &Rc<Link>,
         request: Request<'_>,
     ) -> Result<Reply, Failure> {
         let _permit = self.permits.acquire().await;
-        link.call(request).await.inspect_err(|failure| {
-            if self
-                .link
-                .borrow()
-                .as_ref()
-                .is_some_and(|it| Rc::ptr_eq(it, link))
-            {
-                self.dialer.count_error(failure);
-            }
-        })
+        link.call(request)
+            .await
+            .inspect_err(|it| self.count_failure(link, it))
+    }
+
+    /// Counts a failure, unless the link has ended, which is counted once.
+    pub(super) fn count_failure(&self, link: &Rc<Link>, failure: &Failure) {
+        if self
+            .link
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| Rc::ptr_eq(it, link))
+        {
+            self.dialer.count_error(failure);
+        }
     }
 }
 
 /// Waits before the next attempt.
 pub(super) async fn backoff(failures: usize) {
     tokio::time::sleep(Duration::from_millis(100) * failures.min(10) as u32).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::load::cluster::Cluster;
+    use crate::load::plan::Plan;
+    use crate::load::workload::Workload;
+
+    #[test]
+    fn an_operation_that_was_due_in_the_setup_has_no_latency() {
+        let plan = Plan::new(Workload::default(), 1, None).expect("valid");
+        let run = Arc::new(Run::new(plan, Cluster::default(), 1));
+        let (caller, in_setup) = (Caller::new(&run, 0), Instant::now());
+        let from = *run
+            .measured_from
+            .get_or_init(|| in_setup + Duration::from_millis(1));
+
+        caller.record(Timing::Heartbeat, in_setup);
+        caller.record(Timing::Query, from);
+
+        assert_eq!(
+            Vec::from_iter(run.take_tally().times.into_keys()),
+            [Timing::Query]
+        );
+    }
 }

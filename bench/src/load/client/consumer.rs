@@ -10,7 +10,7 @@ use tokio::task::{AbortHandle, spawn_local};
 
 use super::caller::{Caller, backoff};
 use crate::load::context::lock;
-use crate::load::link::{Failure, Request, TIMEOUT, within};
+use crate::load::link::{Failure, Reply, Request, TIMEOUT, within};
 use crate::load::list::{Arrival, List};
 use crate::load::tally::{Counter, Timing};
 use crate::load::view::{Observations, View};
@@ -195,6 +195,18 @@ async fn query_once(caller: &Caller, topic: usize, due_at: Instant) -> Result<()
         },
         due_at,
     );
+    check_reply(caller, topic, reply, requested_at);
+    Ok(())
+}
+
+/// Checks a list that the client does not keep.
+pub(super) fn check_reply(
+    caller: &Caller,
+    topic: usize,
+    reply: Reply,
+    requested_at: Option<Instant>,
+) {
+    let run = caller.run();
     let (mut view, mut seen, at) = (
         new_view(caller, topic),
         Observations::default(),
@@ -214,7 +226,6 @@ async fn query_once(caller: &Caller, topic: usize, due_at: Instant) -> Result<()
     view.finish(at, false, &mut seen);
     caller.dialer.thread().tally().add(Counter::Lists, 1);
     report(caller, seen);
-    Ok(())
 }
 
 fn new_view(caller: &Caller, topic: usize) -> View {

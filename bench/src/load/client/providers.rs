@@ -23,6 +23,9 @@ struct Provider {
     /// The registrations up to this revision are obsolete, and are not sent.
     obsolete: Cell<u32>,
     generation: Cell<u32>,
+    variant: Cell<u32>,
+    /// A ramp has sent a heartbeat since the last periodic one was due.
+    was_renewed: Cell<bool>,
     /// A registration of this generation was sent.
     may_be_listed: Cell<bool>,
     must_repeat: Cell<bool>,
@@ -74,7 +77,7 @@ impl Providers {
         step: Step,
         due_at: Option<Instant>,
     ) {
-        let position = self.all.partition_point(|it| it.topic < topic);
+        let position = self.position_of(topic);
         self.caller
             .run()
             .ledger_mut(topic)
@@ -109,9 +112,38 @@ impl Providers {
 
     pub(super) fn renew(self: &Rc<Self>, due_at: Instant) {
         for (position, provider) in self.instances() {
+            if provider.was_renewed.take() {
+                continue;
+            }
             provider.renewal_due_at.update(|it| it.or(Some(due_at)));
             self.wake(position);
         }
+    }
+
+    /// A request that gives the current revision other content. Such requests may overlap, fail or be reordered
+    /// without making a list wrong.
+    pub(super) fn rewrite_request(&self, topic: usize) -> Request<'static> {
+        let provider = &self.all[self.position_of(topic)];
+        provider.variant.update(|it| it.saturating_add(1));
+        Request::Register(provider.instance(provider.done.get()))
+    }
+
+    /// A heartbeat that replaces the next periodic one.
+    pub(super) fn renewal_request(&self, topic: usize) -> Request<'static> {
+        let provider = &self.all[self.position_of(topic)];
+        provider.was_renewed.set(true);
+        Request::Renew(provider.instance(provider.done.get()))
+    }
+
+    /// Registers an instance again that the server does not know.
+    pub(super) fn on_unknown(self: &Rc<Self>, topic: usize) {
+        let position = self.position_of(topic);
+        self.all[position].must_repeat.set(true);
+        self.wake(position);
+    }
+
+    fn position_of(&self, topic: usize) -> usize {
+        self.all.partition_point(|it| it.topic < topic)
     }
 
     fn instances(&self) -> impl Iterator<Item = (usize, &Provider)> {
@@ -243,6 +275,7 @@ impl Provider {
             index: self.index,
             revision,
             generation: self.generation.get(),
+            variant: self.variant.get(),
         }
     }
 }

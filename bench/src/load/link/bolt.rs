@@ -12,26 +12,23 @@ use rollcall_core::protocol::sofa::{
     BaseRegister, Boxes, EventType, PublisherRegister, ReceivedData, RegisterResponse,
     SubscriberRegister, publisher_register, received_data, subscriber_register,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{mpsc, oneshot};
 
+use super::connection::{CallCodec, CallConnection, CallSender, Responder};
 use super::message::{Driver, Failure, GROUP, MESSAGE_BYTES_MAX, Push, Reply, Request};
-use super::socket::{Dialer, Stream};
+use super::socket::Dialer;
 use crate::harness::wire;
 use crate::load::list::{List, Scanner};
 use crate::load::workload::Protocol;
 
-/// Further calls wait until these are written.
-const QUEUED_CALLS_MAX: usize = 64;
-const READ_BYTES_MIN: usize = 2 << 10;
+/// Room for a request, apart from its metadata.
+const FRAME_BYTES: usize = 768;
 
-type Responder = oneshot::Sender<Result<Reply, Failure>>;
 /// The values of a list, by zone.
 type Zones = Vec<(String, Boxes)>;
 
 pub(in crate::load) struct BoltLink {
     dialer: Rc<Dialer>,
-    calls: mpsc::Sender<(Vec<u8>, Responder)>,
+    calls: CallSender<Reply>,
 }
 
 impl BoltLink {
@@ -43,22 +40,25 @@ impl BoltLink {
         let stream = dialer
             .connect(node, dialer.address(node, Protocol::Bolt), Protocol::Bolt)
             .await?;
-        let (calls, queue) = mpsc::channel(QUEUED_CALLS_MAX);
-        let driver = Box::pin(drive(Rc::clone(&dialer), stream, queue, on_push));
+        let codec = BoltCalls {
+            dialer: Rc::clone(&dialer),
+            on_push,
+            acknowledgement: wire::acknowledgement(),
+            waiting: BTreeMap::new(),
+            last_id: 0,
+        };
+        let (mut connection, calls) = CallConnection::new(stream, codec);
+        let driver: Driver = Box::pin(async move { Err(connection.run().await) });
         Ok((Self { dialer, calls }, driver))
     }
 
     pub(super) async fn call(&self, request: Request<'_>) -> Result<Reply, Failure> {
-        let (responder, response) = oneshot::channel();
-        self.calls
-            .send((self.encode(request), responder))
-            .await
-            .map_err(|_| Failure::closed())?;
-        response.await.map_err(|_| Failure::closed())?
+        self.calls.call(self.encode(request)).await
     }
 
     fn encode(&self, request: Request<'_>) -> Vec<u8> {
-        let (run, mut frame) = (&self.dialer.run, Vec::new());
+        let run = &self.dialer.run;
+        let mut frame = Vec::with_capacity(FRAME_BYTES + run.plan.metadata_query.len());
         let now_ms = SystemTime::UNIX_EPOCH
             .elapsed()
             .unwrap_or_default()
@@ -73,7 +73,7 @@ impl BoltLink {
         match request {
             Request::Register(it) | Request::Deregister(it) => {
                 let mut base = self.registration(it.topic, it.generation + 1, now_ms);
-                base.version = Some(it.revision.into());
+                base.version = Some(i64::from(it.revision) + i64::from(it.variant));
                 if matches!(request, Request::Deregister(_)) {
                     base.event_type = EventType::Unregister;
                 }
@@ -96,7 +96,11 @@ impl BoltLink {
             }
             Request::Subscribe(topic) => {
                 wire::head(0, subscriber_register::CLASS).write(&mut frame, |out| {
-                    let base = self.registration(topic, 0, now_ms);
+                    let mut base = self.registration(topic, 0, now_ms);
+                    if run.plan.workload.ramp {
+                        // A server may ignore a subscription whose version it already has.
+                        base.version = base.timestamp;
+                    }
                     SubscriberRegister {
                         base,
                         scope: Scope::DataCenter,
@@ -138,50 +142,52 @@ impl BoltLink {
     }
 }
 
-async fn drive(
+/// Matches responses with their calls, and acknowledges pushes.
+struct BoltCalls<F> {
     dialer: Rc<Dialer>,
-    mut stream: Box<dyn Stream>,
-    mut queue: mpsc::Receiver<(Vec<u8>, Responder)>,
-    on_push: impl Fn(Push),
-) -> Result<String, Failure> {
-    let (mut input, mut output, mut calls) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut waiting, mut last_id) = (BTreeMap::<u32, Responder>::new(), 0_u32);
-    let acknowledgement = wire::acknowledgement();
-    loop {
-        input.reserve(READ_BYTES_MIN);
-        let count = tokio::select! {
-            read = stream.read_buf(&mut input) => read?,
-            queued = queue.recv_many(&mut calls, QUEUED_CALLS_MAX) => queued,
-        };
-        if count == 0 {
-            return Err(Failure::closed());
+    on_push: F,
+    acknowledgement: Vec<u8>,
+    /// By request id. Calls that were given up are removed when the next one starts.
+    waiting: BTreeMap<u32, Responder<Reply>>,
+    last_id: u32,
+}
+
+impl<F: Fn(Push)> CallCodec for BoltCalls<F> {
+    type Response = Reply;
+
+    fn has_room(&self) -> bool {
+        true
+    }
+
+    fn start(&mut self, request: Vec<u8>, responder: Responder<Reply>, out: &mut Vec<u8>) {
+        while let Some(oldest) = self.waiting.first_entry()
+            && oldest.get().is_closed()
+        {
+            oldest.remove();
         }
-        waiting.retain(|_, it| !it.is_closed());
-        for (frame, responder) in calls.drain(..) {
-            last_id = last_id.wrapping_add(1);
-            wire::append_as(&mut output, &frame, last_id);
-            waiting.insert(last_id, responder);
-        }
+        self.last_id = self.last_id.wrapping_add(1);
+        wire::append_as(out, &request, self.last_id);
+        self.waiting.insert(self.last_id, responder);
+    }
+
+    fn on_input(&mut self, input: &[u8], out: &mut Vec<u8>) -> Result<usize, Failure> {
         let mut used = 0;
         while used < input.len()
             && let Decoded::Frame { frame, len } = decode_within(&input[used..], MESSAGE_BYTES_MAX)?
         {
             used += len;
             if frame.class == received_data::CLASS.as_bytes() {
-                on_push(read_push(&dialer.run.scanner, frame.content)?);
-                wire::append_as(&mut output, &acknowledgement, frame.request_id);
+                (self.on_push)(read_push(&self.dialer.run.scanner, frame.content)?);
+                wire::append_as(out, &self.acknowledgement, frame.request_id);
             } else if matches!(
                 frame.kind,
                 Kind::Response { .. } | Kind::HeartbeatAck { .. }
-            ) && let Some(responder) = waiting.remove(&frame.request_id)
+            ) && let Some(responder) = self.waiting.remove(&frame.request_id)
             {
                 let _ = responder.send(read_response(&frame));
             }
         }
-        input.drain(..used);
-        stream.write_all(&output).await?;
-        stream.flush().await?;
-        output.clear();
+        Ok(used)
     }
 }
 
@@ -216,7 +222,7 @@ fn read_response(frame: &Frame<'_>) -> Result<Reply, Failure> {
             let is_denial = ["permission denied", "authentication"]
                 .iter()
                 .any(|it| reason.contains(it));
-            return Err(Failure::new(reason, is_denial));
+            return Err(Failure::refusal(reason, is_denial));
         }
     }
     Ok(Reply::default())

@@ -1,39 +1,61 @@
 //! The protocol of Nacos 2 and 3 over one gRPC connection: overlapping calls, and one stream for pushes.
 
-use std::io::Read as _;
+mod headers;
+mod streams;
+
+use std::fmt::Write as _;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
-use flate2::bufread::GzDecoder;
-use h2::client::{ResponseFuture, SendRequest};
-use h2::{RecvStream, SendStream};
-use http::Uri;
+use serde::Deserialize;
 use serde_json::Value as Json;
 
-use super::message::{Driver, Failure, GROUP, MESSAGE_BYTES_MAX, Push, Reply, Request};
+use super::connection::{CallConnection, CallSender};
+use super::message::{Driver, Failure, GROUP, Push, Reply, Request};
 use super::socket::Dialer;
 use crate::load::list::List;
 use crate::load::plan::{Instance, Plan};
 use crate::load::workload::Protocol;
+use crate::peers::http2;
 use crate::peers::nacos::payload;
+use headers::RequestHeaders;
+use streams::{ClientStreams, WINDOW_BYTES};
 
-/// The receive window of the Java SDK.
-const WINDOW_BYTES: u32 = 1 << 20;
 /// How long the SDKs wait for a server that does not acknowledge the setup.
 const SETUP_DELAY: Duration = Duration::from_millis(100);
 const SETUP: &str = r#"{"module":"internal","clientVersion":"Nacos-Java-Client:v2.5.1","tenant":"","abilityTable":{},"labels":{"source":"sdk","module":"naming","AppName":"rollcall-bench"}}"#;
 const INTERNAL: &str = r#"{"module":"internal"}"#;
-const CONFIG_NOT_FOUND: u64 = 300;
-/// The compression flag and the length before each message.
-const PREFIX_BYTES: usize = 5;
+const CONFIG_NOT_FOUND: i64 = 300;
+/// Room for the JSON of a registration, apart from its metadata.
+const INSTANCE_REQUEST_BYTES: usize = 448;
 
-#[derive(Clone)]
 pub(in crate::load) struct GrpcLink {
     dialer: Rc<Dialer>,
     node: usize,
-    sender: SendRequest<Bytes>,
-    call_uri: Uri,
+    calls: CallSender<Vec<u8>>,
+}
+
+/// The fields that tell how a call has ended.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct CallStatus {
+    result_code: i64,
+    error_code: i64,
+    message: Option<String>,
+    support_ability_negotiation: Option<bool>,
+}
+
+impl CallStatus {
+    fn check(&self) -> Result<(), Failure> {
+        if self.result_code == 200 {
+            return Ok(());
+        }
+        let (code, message) = (self.error_code, self.message.as_deref().unwrap_or_default());
+        Err(Failure::refusal(
+            &format!("error {code}: {message}"),
+            matches!(code, 401 | 403),
+        ))
+    }
 }
 
 impl GrpcLink {
@@ -44,68 +66,97 @@ impl GrpcLink {
     ) -> Result<(Self, Driver), Failure> {
         let address = dialer.address(node, Protocol::Grpc);
         let stream = dialer.connect(node, address, Protocol::Grpc).await?;
-        let mut builder = h2::client::Builder::new();
-        builder
-            .initial_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES);
-        let (sender, mut connection) = builder.handshake(stream).await?;
-        let scheme = if dialer.run.cluster.tls.is_some() {
-            "https"
-        } else {
-            "http"
-        };
-        let origin = format!("{scheme}://{}", dialer.authority(node, address));
+        let headers = RequestHeaders::new(
+            dialer.authority(node, address),
+            dialer.run.cluster.tls.is_some(),
+        );
+        let (mut connection, calls) = CallConnection::new(stream, ClientStreams::new(headers));
+        http2::preface_with_window(WINDOW_BYTES, &mut connection.output);
         let link = Self {
-            dialer,
+            dialer: Rc::clone(&dialer),
             node,
-            sender,
-            call_uri: format!("{origin}/Request/request").parse()?,
+            calls,
         };
-        let ended = |result: Result<(), h2::Error>| {
-            result.map_or_else(Failure::from, |()| Failure::closed())
-        };
-        let (requests, responses) = tokio::select! {
+        link.set_up(&mut connection).await?;
+        Ok((link, Box::pin(serve(dialer, connection, on_push))))
+    }
+
+    async fn set_up(&self, connection: &mut CallConnection<ClientStreams>) -> Result<(), Failure> {
+        let response = tokio::select! {
             biased;
-            streams = link.set_up(format!("{origin}/BiRequestStream/requestBiStream").parse()?) => streams?,
-            result = &mut connection => return Err(ended(result)),
+            response = self.calls.call(self.encode("ServerCheckRequest", INTERNAL)) => response?,
+            failure = connection.run() => return Err(failure),
         };
-        let serving = link.clone().serve(requests, responses, on_push);
-        let driver = async move {
-            tokio::select! {
-                biased;
-                result = serving => result,
-                result = connection => Err(ended(result)),
+        let status: CallStatus = serde_json::from_slice(payload::decode(&response)?.1)?;
+        status.check()?;
+        let setup = self.encode("ConnectionSetupRequest", SETUP);
+        connection
+            .codec
+            .send_on_push_stream(&setup, &mut connection.output)?;
+        let acknowledged = connection.run_until(ClientStreams::has_pushed);
+        if status.support_ability_negotiation == Some(true) {
+            return acknowledged.await;
+        }
+        tokio::time::timeout(SETUP_DELAY, acknowledged)
+            .await
+            .unwrap_or(Ok(()))
+    }
+
+    pub(super) async fn call(&self, request: Request<'_>) -> Result<Reply, Failure> {
+        let run = &self.dialer.run;
+        let message = {
+            let (kind, json) = describe(&run.plan, request);
+            self.encode(kind, &json)
+        };
+        let response = self.calls.call(message).await?;
+        let (_, body) = payload::decode(&response)?;
+        let mut reply = Reply {
+            node: self.node,
+            ..Reply::default()
+        };
+        let reads_config = matches!(request, Request::Query(it) if run.plan.is_config(it));
+        if payload::SUCCESS.find(body).is_none() {
+            let status: CallStatus = serde_json::from_slice(body)?;
+            if reads_config && status.error_code == CONFIG_NOT_FOUND {
+                return Ok(Reply {
+                    list: Some(List::default()),
+                    ..reply
+                });
             }
-        };
-        Ok((link, Box::pin(driver)))
+            status.check()?;
+        }
+        match request {
+            _ if reads_config => {
+                reply.list = Some(run.scanner.config(body));
+                reply.md5 = payload::strings(&payload::MD5, body)
+                    .next()
+                    .unwrap_or_default()
+                    .escape_ascii()
+                    .to_string();
+            }
+            Request::Query(_) | Request::Subscribe(_) => reply.list = Some(run.scanner.nacos(body)),
+            Request::Listen(..) => reply.is_outdated = run.scanner.topic(body).is_some(),
+            _ => {}
+        }
+        Ok(reply)
     }
 
-    async fn set_up(&self, uri: Uri) -> Result<(Messages, SendStream<Bytes>), Failure> {
-        let check: Json =
-            serde_json::from_slice(&self.exchange("ServerCheckRequest", INTERNAL).await?)?;
-        if check["resultCode"] != 200 {
-            return Err(refusal(&check));
-        }
-        let (mut requests, mut responses) = self.start(uri).await?;
-        responses.send_data(self.encode("ConnectionSetupRequest", SETUP), false)?;
-        if check["supportAbilityNegotiation"] == true {
-            requests.next().await?;
-        } else {
-            tokio::time::sleep(SETUP_DELAY).await;
-        }
-        Ok((requests, responses))
+    fn encode(&self, kind: &str, json: &str) -> Vec<u8> {
+        payload::encode_with_token(kind, json.as_bytes(), self.dialer.run.token().as_deref())
     }
+}
 
-    /// Answers the requests of the server, until one redirects the client.
-    async fn serve(
-        self,
-        mut requests: Messages,
-        mut responses: SendStream<Bytes>,
-        on_push: impl Fn(Push),
-    ) -> Result<String, Failure> {
-        let scanner = &self.dialer.run.scanner;
-        loop {
-            let message = requests.next().await?;
+/// Answers the requests of the server, until one redirects the client.
+async fn serve(
+    dialer: Rc<Dialer>,
+    mut connection: CallConnection<ClientStreams>,
+    on_push: impl Fn(Push),
+) -> Result<String, Failure> {
+    let scanner = &dialer.run.scanner;
+    loop {
+        // A redirect may arrive together with the end of the connection.
+        let mut result = connection.run_until(ClientStreams::has_pushed).await;
+        for message in std::mem::take(&mut connection.codec.pushed) {
             let (kind, body) = payload::decode(&message)?;
             let topic = || {
                 scanner
@@ -124,167 +175,39 @@ impl GrpcLink {
                 b"SetupAckRequest" => continue,
                 _ => {}
             }
-            responses.send_data(framed(&payload::acknowledgement(kind, body)), false)?;
+            let response = payload::acknowledgement(kind, body);
+            result = result.and_then(|()| {
+                connection
+                    .codec
+                    .send_on_push_stream(&response, &mut connection.output)
+            });
         }
-    }
-
-    pub(super) async fn call(&self, request: Request<'_>) -> Result<Reply, Failure> {
-        let run = &self.dialer.run;
-        let (kind, json) = describe(&run.plan, request);
-        let body = self.exchange(kind, &json).await?;
-        let mut reply = Reply {
-            node: self.node,
-            ..Reply::default()
-        };
-        let reads_config = matches!(request, Request::Query(it) if run.plan.is_config(it));
-        if payload::SUCCESS.find(&body).is_none() {
-            let response: Json = serde_json::from_slice(&body)?;
-            if reads_config && response["errorCode"] == CONFIG_NOT_FOUND {
-                return Ok(Reply {
-                    list: Some(List::default()),
-                    ..reply
-                });
-            } else if response["resultCode"] != 200 {
-                return Err(refusal(&response));
-            }
-        }
-        match request {
-            _ if reads_config => {
-                reply.list = Some(run.scanner.config(&body));
-                reply.md5 = payload::strings(&payload::MD5, &body)
-                    .next()
-                    .unwrap_or_default()
-                    .escape_ascii()
-                    .to_string();
-            }
-            Request::Query(_) | Request::Subscribe(_) => {
-                reply.list = Some(run.scanner.nacos(&body))
-            }
-            Request::Listen(..) => reply.is_outdated = run.scanner.topic(&body).is_some(),
-            _ => {}
-        }
-        Ok(reply)
-    }
-
-    /// Makes a call, and returns the JSON of its response.
-    async fn exchange(&self, kind: &str, json: &str) -> Result<Bytes, Failure> {
-        let (mut response, mut request) = self.start(self.call_uri.clone()).await?;
-        request.send_data(self.encode(kind, json), true)?;
-        let message = response.next().await?;
-        // Dropping the stream before its end would reset it.
-        while response.read().await.unwrap_or(false) {}
-        Ok(message.slice_ref(payload::decode(&message)?.1))
-    }
-
-    async fn start(&self, uri: Uri) -> Result<(Messages, SendStream<Bytes>), Failure> {
-        let head = http::Request::post(uri)
-            .header("content-type", "application/grpc")
-            .header("te", "trailers")
-            .header("grpc-accept-encoding", "gzip")
-            .body(())?;
-        let (head, sender) = self
-            .sender
-            .clone()
-            .ready()
-            .await?
-            .send_request(head, false)?;
-        Ok((
-            Messages {
-                head,
-                body: None,
-                buffer: BytesMut::new(),
-            },
-            sender,
-        ))
-    }
-
-    fn encode(&self, kind: &str, json: &str) -> Bytes {
-        framed(&payload::encode_with_token(
-            kind,
-            json.as_bytes(),
-            self.dialer.run.token().as_deref(),
-        ))
+        result?;
     }
 }
 
-/// The messages that arrive on one stream.
-struct Messages {
-    head: ResponseFuture,
-    body: Option<RecvStream>,
-    buffer: BytesMut,
-}
-
-impl Messages {
-    async fn next(&mut self) -> Result<Bytes, Failure> {
-        loop {
-            if let Some(mut len) = self.buffer.get(1..PREFIX_BYTES) {
-                let end = PREFIX_BYTES + len.get_u32() as usize;
-                if end > MESSAGE_BYTES_MAX {
-                    return Err(format!(
-                        "gRPC message of {end} bytes: limit is {MESSAGE_BYTES_MAX}"
-                    )
-                    .into());
-                } else if end <= self.buffer.len() {
-                    return unframed(&self.buffer.split_to(end).freeze());
-                }
-                self.buffer.reserve(end - self.buffer.len());
-            }
-            if !self.read().await? {
-                return Err("the server ended a gRPC stream".into());
-            }
-        }
-    }
-
-    /// Returns false at the end of the stream.
-    async fn read(&mut self) -> Result<bool, Failure> {
-        let Some(body) = &mut self.body else {
-            let response = (&mut self.head).await?;
-            if let Some(reason) = response.headers().get("grpc-message") {
-                return Err(percent_encoding::percent_decode(reason.as_bytes())
-                    .decode_utf8_lossy()
-                    .into());
-            }
-            self.body = Some(response.into_body());
-            return Ok(true);
-        };
-        let Some(data) = body.data().await.transpose()? else {
-            return Ok(false);
-        };
-        body.flow_control().release_capacity(data.len())?;
-        self.buffer.extend_from_slice(&data);
-        Ok(true)
-    }
-}
-
-fn framed(message: &[u8]) -> Bytes {
-    [&[0][..], &(message.len() as u32).to_be_bytes(), message]
-        .concat()
-        .into()
-}
-
-fn unframed(message: &Bytes) -> Result<Bytes, Failure> {
-    if message[0] == 0 {
-        return Ok(message.slice(PREFIX_BYTES..));
-    }
-    let mut content = Vec::new();
-    GzDecoder::new(&message[PREFIX_BYTES..])
-        .take(MESSAGE_BYTES_MAX as u64 + 1)
-        .read_to_end(&mut content)?;
-    if content.len() > MESSAGE_BYTES_MAX {
-        return Err(format!("compressed gRPC message exceeds {MESSAGE_BYTES_MAX} bytes").into());
-    }
-    Ok(content.into())
-}
-
-fn refusal(response: &Json) -> Failure {
-    let (code, message) = (
-        &response["errorCode"],
-        response["message"].as_str().unwrap_or_default(),
+/// Formats only the fields that differ between instances. The common metadata is already encoded.
+fn instance_request(plan: &Plan, instance: Instance, action: &str) -> String {
+    let mut json = String::with_capacity(INSTANCE_REQUEST_BYTES + plan.metadata_members.len());
+    let _ = write!(
+        json,
+        concat!(
+            r#"{{"module":"naming","namespace":"{}","groupName":"{}","serviceName":"{}{}","#,
+            r#""type":"{}","instance":{{"ip":"{}","port":{},"weight":1.0,"healthy":true,"#,
+            r#""enabled":true,"ephemeral":true,"clusterName":"DEFAULT","#,
+            r#""metadata":{{"bench":"{}"{}}}}}}}"#,
+        ),
+        plan.namespace,
+        GROUP,
+        plan.name_prefix(),
+        instance.topic,
+        action,
+        plan.ip(instance.topic, instance.index),
+        instance.port(),
+        plan.mark(instance),
+        plan.metadata_members,
     );
-    Failure::new(
-        &format!("error {code}: {message}"),
-        *code == 401 || *code == 403,
-    )
+    json
 }
 
 /// The type and the JSON of a request. No name or value needs escaping.
@@ -303,18 +226,7 @@ fn describe(plan: &Plan, request: Request<'_>) -> (&'static str, String) {
             plan.name(topic)
         )
     };
-    let instance = |it: Instance, action| {
-        let (ip, port, metadata) = (
-            plan.ip(it.topic, it.index),
-            it.port(),
-            plan.metadata_json(it),
-        );
-        let fixed = r#""weight":1.0,"healthy":true,"enabled":true,"ephemeral":true,"clusterName":"DEFAULT""#;
-        let rest = format!(
-            r#""type":"{action}","instance":{{"ip":"{ip}","port":{port},{fixed},"metadata":{metadata}}}"#
-        );
-        ("InstanceRequest", naming(it.topic, &rest))
-    };
+    let instance = |it, action| ("InstanceRequest", instance_request(plan, it, action));
     match request {
         Request::Register(it) if plan.is_config(it.topic) => (
             "ConfigPublishRequest",

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use serde::Deserialize;
 use serde_json::Value as Json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -40,6 +41,11 @@ struct Form {
 struct Response {
     status: u16,
     body: Vec<u8>,
+}
+
+#[derive(Deserialize)]
+struct BeatResponse {
+    code: u64,
 }
 
 impl HttpLink {
@@ -95,7 +101,10 @@ impl HttpLink {
             Request::Query(_) | Request::Subscribe(_) => {
                 reply.list = Some(run.scanner.nacos(&response.success()?))
             }
-            Request::Renew(_) => reply.is_outdated = response.json()?["code"] == UNKNOWN_INSTANCE,
+            Request::Renew(_) => {
+                let beat = serde_json::from_slice::<BeatResponse>(&response.success()?);
+                reply.is_outdated = beat.is_ok_and(|it| it.code == UNKNOWN_INSTANCE);
+            }
             _ => drop(response.success()?),
         }
         Ok(reply)
@@ -196,7 +205,7 @@ impl Response {
     fn success(self) -> Result<Vec<u8>, Failure> {
         match self.status {
             200 => Ok(self.body),
-            status => Err(Failure::new(
+            status => Err(Failure::refusal(
                 &format!("HTTP {status}: {}", String::from_utf8_lossy(&self.body)),
                 matches!(status, 401 | 403),
             )),

@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
 
+use rollcall_core::admission::OVERLOADED;
+
 use crate::load::list::List;
 use crate::load::plan::Instance;
 
@@ -51,11 +53,13 @@ pub(in crate::load) struct Failure {
     pub(in crate::load) reason: String,
     /// The credentials or permissions are wrong, so a retry will not help.
     pub(in crate::load) is_denial: bool,
+    /// The server has responded.
+    pub(in crate::load) is_refusal: bool,
 }
 
 impl Failure {
     /// Shortens the reason and keeps it printable, because a server may have chosen it.
-    pub(in crate::load) fn new(reason: &str, is_denial: bool) -> Self {
+    pub(in crate::load) fn refusal(reason: &str, is_denial: bool) -> Self {
         let printable = reason
             .trim()
             .chars()
@@ -63,6 +67,7 @@ impl Failure {
         Self {
             reason: printable.take(REASON_CHARS_MAX).collect(),
             is_denial,
+            is_refusal: true,
         }
     }
 
@@ -73,6 +78,10 @@ impl Failure {
         }
     }
 
+    pub(in crate::load) fn is_overload(&self) -> bool {
+        self.reason.contains(OVERLOADED)
+    }
+
     pub(super) fn closed() -> Self {
         "the connection was closed".into()
     }
@@ -80,7 +89,10 @@ impl Failure {
 
 impl<E: std::fmt::Display> From<E> for Failure {
     fn from(error: E) -> Self {
-        Self::new(&error.to_string(), false)
+        Self {
+            is_refusal: false,
+            ..Self::refusal(&error.to_string(), false)
+        }
     }
 }
 

@@ -1,0 +1,180 @@
+//! Runs whole ramps against a model of a server with one queue.
+
+use std::time::Duration;
+
+use super::slices::{self, SliceCounts, Slices};
+use super::step::{RampStep, StepOutcome};
+use super::summary::RampSummary;
+use super::{display, search};
+use crate::load::link::TIMEOUT;
+use crate::load::workload::RampOperation;
+
+/// The model serves the operations of this many milliseconds together.
+const TICK_MS: u64 = 10;
+
+#[derive(Default)]
+struct Model {
+    capacity: f64,
+    /// A request that would wait longer is refused.
+    wait_max: Option<Duration>,
+    generator_rate_max: Option<f64>,
+    /// The server pauses for half a second at this time.
+    pauses_at: Option<Duration>,
+    now: Duration,
+    busy_until: Duration,
+    slices: Slices,
+}
+
+impl Model {
+    fn shedding(capacity: f64) -> Self {
+        Self {
+            capacity,
+            wait_max: Some(Duration::from_secs(1)),
+            ..Self::default()
+        }
+    }
+
+    fn ramp(&mut self) -> RampSummary {
+        let mut done = Vec::new();
+        loop {
+            let steps = search::next_steps(&done);
+            if steps.is_empty() {
+                return RampSummary::new(RampOperation::Register, &done);
+            }
+            done.extend(steps.into_iter().map(|it| self.offer(it)));
+            self.now = slices::next_start(self.busy_until.clamp(self.now, self.now + TIMEOUT));
+        }
+    }
+
+    fn offer(&mut self, step: RampStep) -> StepOutcome {
+        let (start, length) = (self.now, step.length(90.0));
+        let sent_rate = step.rate.min(self.generator_rate_max.unwrap_or(f64::MAX));
+        for tick in 0..length.as_millis() as u64 / TICK_MS {
+            let due_before =
+                |tick: u64, rate: f64| ((tick * TICK_MS) as f64 * rate / 1e3).ceil() as u64;
+            let [offered, sent] =
+                [step.rate, sent_rate].map(|it| due_before(tick + 1, it) - due_before(tick, it));
+            self.serve(SliceCounts {
+                offered,
+                sent,
+                ..SliceCounts::default()
+            });
+            self.now += Duration::from_millis(TICK_MS);
+        }
+        let mut slices = vec![SliceCounts::default(); slices::index_of(length)];
+        self.slices.add_to(start, &mut slices);
+        StepOutcome {
+            step,
+            start,
+            slices,
+            generator_demand: 0.1,
+            generator_cpu: length / 10,
+        }
+    }
+
+    fn serve(&mut self, mut counts: SliceCounts) {
+        self.busy_until = self.busy_until.max(self.now);
+        if self.pauses_at == Some(self.now) {
+            self.busy_until += Duration::from_millis(500);
+        }
+        if self
+            .wait_max
+            .is_some_and(|it| self.busy_until > self.now + it)
+        {
+            counts.refusals = counts.sent;
+        } else {
+            self.busy_until += Duration::from_secs_f64(counts.sent as f64 / self.capacity);
+            let latency = self.busy_until - self.now;
+            counts.answered = if latency <= TIMEOUT { counts.sent } else { 0 };
+            counts.latency_sum = latency * counts.answered as u32;
+        }
+        self.slices.record(self.now, counts);
+    }
+}
+
+#[track_caller]
+fn assert_near(found: Option<f64>, expected: f64) {
+    assert!(
+        found.is_some_and(|it| (it / expected - 1.0).abs() < 0.06),
+        "{found:?} for {expected}"
+    );
+}
+
+#[test]
+fn the_capacity_of_a_slow_or_a_fast_server_is_found_in_about_90_seconds() {
+    for capacity in [20.0, 100.0, 730.0, 7_400.0, 31_000.0, 100_000.0] {
+        let mut model = Model::shedding(capacity);
+
+        let ramp = model.ramp();
+
+        assert_near(ramp.capacity_per_second, capacity);
+        assert_near(ramp.overload_answered_per_second, capacity);
+        assert!(
+            ramp.recovery_seconds
+                .is_some_and(|it| (0.7..1.5).contains(&it)),
+            "{ramp:?}"
+        );
+        assert_eq!(ramp.refusals_at_70_percent, Some(0));
+        assert!(ramp.warnings().is_empty(), "{ramp:?}");
+        assert!((70..110).contains(&model.now.as_secs()), "{:?}", model.now);
+    }
+}
+
+#[test]
+fn a_server_that_queues_everything_collapses_and_does_not_recover() {
+    let ramp = Model {
+        capacity: 1_000.0,
+        ..Model::default()
+    }
+    .ramp();
+
+    assert_near(ramp.capacity_per_second, 1_000.0);
+    assert_eq!(ramp.overload_percent_of_capacity, Some(0.0));
+    assert_eq!(display::key_figures(&ramp)[2].value, "not recovered");
+}
+
+#[test]
+fn a_pause_does_not_end_the_climb() {
+    let ramp = Model {
+        pauses_at: Some(Duration::from_secs(1)),
+        ..Model::shedding(50_000.0)
+    }
+    .ramp();
+
+    assert!(!ramp.steps[0].sustained);
+    assert_near(ramp.capacity_per_second, 50_000.0);
+}
+
+#[test]
+fn a_slow_generator_is_named_as_the_limit() {
+    let ramp = Model {
+        generator_rate_max: Some(5_000.0),
+        ..Model::shedding(50_000.0)
+    }
+    .ramp();
+
+    assert_near(ramp.capacity_per_second, 5_000.0);
+    assert!(ramp.warnings()[0].contains("generator was the limit"));
+    assert!(display::key_figures(&ramp)[0].value.starts_with("at least"));
+}
+
+#[test]
+fn a_server_that_answers_nothing_in_time_has_no_capacity() {
+    let ramp = Model::shedding(0.1).ramp();
+
+    assert_eq!(ramp.capacity_per_second, None);
+    assert!(display::key_figures(&ramp).is_empty());
+}
+
+#[test]
+fn the_image_has_a_line_and_a_legend_entry_for_the_ramp_and_the_ideal() {
+    let ramp = Model::shedding(1_000.0).ramp();
+
+    let image = display::answered_against_offered(&[("a<b: ", &ramp)]).to_svg();
+
+    assert!(
+        image.starts_with("<svg xmlns=") && image.contains("a&lt;b: registrations"),
+        "{image}"
+    );
+    assert_eq!(image.matches("<polyline").count(), 4);
+}
