@@ -135,7 +135,7 @@ impl<S: GrpcService> GrpcOutput for ClientOutput<'_, S> {
 
     fn on_header_block(&mut self, block: &[u8]) {
         if let Some(proxied) = &mut self.proxied {
-            proxied.on_header_block(block, &**self.service, self.queue, self.connection);
+            proxied.on_header_block(block, self.service, self.queue, self.connection);
         }
     }
 

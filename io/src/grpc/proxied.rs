@@ -48,7 +48,7 @@ impl ProxiedGrpc {
     pub(super) fn on_header_block<S: GrpcService>(
         &mut self,
         block: &[u8],
-        service: &S,
+        service: &Rc<S>,
         queue: &Rc<GrpcSendQueue>,
         connection: &mut Rc<S::Connection>,
     ) {
