@@ -253,6 +253,7 @@ impl ClusterWorld {
                 self.check_removal(&peer);
                 self.forget_history_if_sacrificed(peer.id);
             }
+            Action::SetLoad(signs) => self.broadcast(node, || CoreInput::Load(signs)),
             Action::SetCutOff(it) => self.tell_gateways(node, |_| GatewayInput::CutOff(it)),
             Action::SetBehind(it) => self.tell_gateways(node, |_| GatewayInput::Behind(it)),
             Action::ApplySettings(it) => {

@@ -9,6 +9,7 @@ use rollcall_core::admission::{
     AdmissionControl, AdmissionDecision, RequestSource, RequestTraits, TurnConditions, WorkClass,
 };
 use rollcall_core::cluster::link::PeerSilence;
+use rollcall_core::cluster::load::{CoreLoadMeter, LoadSigns};
 use rollcall_core::cluster::peer_message::PeerPayload;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
@@ -38,20 +39,37 @@ pub(super) struct SlowCore {
     busy_since: Option<Instant>,
     /// When the current or the last turn ends.
     free_at: Instant,
+    /// Whether the next turn reads no client, because it follows a long one.
+    serves_only_peers: bool,
+    /// The requests that such a turn has left in their sockets.
+    unread: Vec<CoreInput>,
+    /// The length of the last turn, for which input has waited.
+    pub(super) input_lag: Duration,
+    /// Whether the core has run out of work since the last probe.
+    has_idled: bool,
     has_silent_peer: bool,
+    meter: CoreLoadMeter,
     /// The requests that the current turn refuses.
     refused: Vec<CoreInput>,
 }
 
 impl SlowCore {
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.admission.next_timeout().is_some_and(|at| at <= now)
+        self.serves_only_peers
+            || !self.unread.is_empty()
+            || self.admission.next_timeout().is_some_and(|at| at <= now)
     }
 
-    pub(super) fn on_probed(&mut self, links: &[PeerSilence]) {
-        self.has_silent_peer = links
-            .iter()
-            .any(|it| it.silent_for > limits::ADMISSION_PEER_SILENCE);
+    /// Returns the signs of overload since the last probe.
+    pub(super) fn on_probed(&mut self, links: &[PeerSilence]) -> LoadSigns {
+        self.has_silent_peer = links.iter().any(|link| {
+            let mut of_peer = links.iter().filter(|it| it.node == link.node);
+            of_peer.all(|it| it.silent_for > limits::ADMISSION_PEER_SILENCE)
+        });
+        LoadSigns {
+            is_slow: !std::mem::take(&mut self.has_idled) && self.busy_since.is_some(),
+            ..self.meter.sample(self.admission.counts(), self.input_lag)
+        }
     }
 
     fn spend(&mut self, work: u32) {
@@ -96,7 +114,12 @@ impl ClusterWorld {
                 time_per_work,
                 busy_since: None,
                 free_at: now,
+                serves_only_peers: false,
+                unread: Vec::new(),
+                input_lag: Duration::ZERO,
+                has_idled: true,
                 has_silent_peer: false,
+                meter: CoreLoadMeter::default(),
                 refused: Vec::new(),
             }));
         }
@@ -124,11 +147,32 @@ impl ClusterWorld {
             registrations: worker.engine.peek_session().registration_progress(),
             ..TurnConditions::default()
         };
-        slow.admission.begin_turn(now, &conditions);
+        slow.has_idled |= conditions.has_slept;
         // The work is counted from within the past tick, so that rounding to ticks wastes no CPU time.
         slow.free_at = slow.free_at.max(previous_tick);
         slow.busy_since = Some(now);
 
+        if std::mem::take(&mut slow.serves_only_peers) {
+            slow.unread
+                .extend(inbox.extract_if(.., |it| self.traits_of(it).is_some()));
+            slow.spend(inbox.iter().map(work_of).sum());
+        } else {
+            inbox.splice(..0, slow.unread.drain(..));
+            slow.admission.begin_turn(now, &conditions);
+            self.admit_requests(&mut slow, inbox);
+            slow.serves_only_peers = slow.free_at.since(now) >= limits::PEER_TURN_AFTER;
+        }
+        self.log(|| {
+            let (length, waiting) = (slow.free_at.since(now), slow.admission.waiting_count());
+            let (node, handled, refused) = (node + 1, inbox.len(), slow.refused.len());
+            format!("n{node} {core:?} takes {length:?}: {handled} handled, {refused} refused, {waiting} waiting, {conditions:?}")
+        });
+        self.process_mut(node).worker(core).slow = Some(slow);
+        self.check_start_order(node, inbox);
+    }
+
+    fn admit_requests(&self, slow: &mut SlowCore, inbox: &mut Vec<CoreInput>) {
+        let now = self.now.monotonic;
         let starts_all = self.omitted == Some(OmittedRule::AdmissionControlled);
         for input in std::mem::take(inbox) {
             slow.spend(work_of(&input));
@@ -147,13 +191,6 @@ impl ClusterWorld {
         for decision in decisions {
             slow.carry_out(decision, inbox);
         }
-        self.log(|| {
-            let (length, waiting) = (slow.free_at.since(now), slow.admission.waiting_count());
-            let (node, handled, refused) = (node + 1, inbox.len(), slow.refused.len());
-            format!("n{node} {core:?} takes {length:?}: {handled} handled, {refused} refused, {waiting} waiting, {conditions:?}")
-        });
-        self.process_mut(node).worker(core).slow = Some(slow);
-        self.check_start_order(node, inbox);
     }
 
     /// Ends the turn of a slow core if its time has passed. Returns whether the core is free.
@@ -166,7 +203,7 @@ impl ClusterWorld {
         if now < slow.free_at {
             return false;
         }
-        slow.busy_since = None;
+        slow.input_lag = now.since(slow.busy_since.take().unwrap_or(now));
         for request in std::mem::take(&mut slow.refused) {
             self.load.tally.shed += 1;
             match request {

@@ -4,11 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_core::cluster::link::PeerSilence;
+use rollcall_core::cluster::load::LoadSigns;
 use rollcall_core::cluster::peer_message::PeerMessage;
 use rollcall_core::cluster::slots::SlotTable;
 use rollcall_core::data;
 use rollcall_core::engine::{ClientEffect, Engine};
-use rollcall_core::machine::Instant;
+use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::membership::Event;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeCore, NodeId};
 use rollcall_core::session;
@@ -39,6 +41,8 @@ pub(super) enum CoreInput {
     },
     SavedTable(Arc<SlotTable>),
     Unreachable(Vec<NodeId>),
+    /// The signs of overload of all nodes.
+    Load(LoadSigns),
     /// Close the client connections over this time.
     MoveClients(Duration),
 }
@@ -103,6 +107,18 @@ impl SimWorker {
         for (queue, operation) in self.engine.output.disk.drain(..) {
             self.disk.submit(now, queue, operation);
         }
+    }
+
+    /// Passes the state of the links on, and returns the signs of overload since the last probe.
+    fn sample_load(&mut self, now: Now, links: &[PeerSilence]) -> LoadSigns {
+        let (mut signs, mut input_lag) = (LoadSigns::default(), Duration::ZERO);
+        if let Some(slow) = &mut self.slow {
+            (signs, input_lag) = (slow.on_probed(links), slow.input_lag);
+        }
+        if let Some(gateway) = &mut self.gateway {
+            signs.delays_heartbeats = gateway.on_probed(now, links, input_lag);
+        }
+        signs
     }
 
     /// Handles what is due. A disk operation completes in the next turn, unless that is so much
@@ -260,14 +276,17 @@ impl ClusterWorld {
             }
             CoreInput::SavedTable(table) => engine.install_saved_table(&table),
             CoreInput::Unreachable(nodes) => engine.set_unreachable(&nodes),
+            CoreInput::Load(signs) => engine.set_cluster_load(signs),
             CoreInput::MoveClients(window) => self.move_clients(node, core, window),
         }
     }
 
     pub(super) fn answer_probe(&mut self, node: usize, core: CoreId) {
         let links = self.silences(node, core);
-        if let Some(slow) = &mut self.process_mut(node).worker(core).slow {
-            slow.on_probed(&links);
+        let now = self.now_at(node);
+        let signs = self.process_mut(node).worker(core).sample_load(now, &links);
+        if signs.is_any() {
+            self.notify(node, now.monotonic, Event::CoreLoad(signs));
         }
         let stored = self.process(node).workers[core.index()]
             .engine

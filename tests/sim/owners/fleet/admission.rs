@@ -7,7 +7,7 @@ use rollcall_core::protocol::nacos::failure::CallType;
 use rollcall_core::support::address_key::AddressKey;
 
 use super::gateway::{GatewayInput, address_of};
-use super::{CallKind, Delivery, Fleet, SDKS};
+use super::{CallKind, Delivery, Fleet, SDKS, Sdk};
 
 impl Fleet {
     /// Classifies a call as the front ends do. Heartbeats and health checks bypass admission control.
@@ -20,8 +20,11 @@ impl Fleet {
             return None;
         };
         let call = self.calls[ticket];
+        let (sdk, is_wanted) = (SDKS[call.app], self.apps[call.app].provider.is_wanted());
         let (class, call_type) = match call.kind {
             CallKind::Heartbeat => return None,
+            // A registration over `/v1` looks like a renewal.
+            CallKind::Write(_) if is_wanted && matches!(sdk, Sdk::V1(_)) => return None,
             CallKind::Write(_) => (WorkClass::Registration, CallType::Instance),
             CallKind::Subscribe | CallKind::Resubscribe | CallKind::Watch => {
                 (WorkClass::Read, CallType::Subscribe)
@@ -34,9 +37,12 @@ impl Fleet {
         Some(RequestTraits {
             source: call.connection.map_or(address, RequestSource::Connection),
             class,
-            is_deregistration: class == WorkClass::Registration
-                && !self.apps[call.app].provider.is_wanted(),
-            is_refusable: answers::may_shed(SDKS[call.app].reported(), call_type),
+            is_deregistration: class == WorkClass::Registration && !is_wanted,
+            is_refusable: if sdk.is_grpc() {
+                answers::may_shed(sdk.reported(), call_type)
+            } else {
+                class == WorkClass::Read
+            },
             bytes,
         })
     }

@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use rollcall_core::auth::Permission;
+use rollcall_core::cluster::link::PeerSilence;
 use rollcall_core::engine::ClientEffect;
 use rollcall_core::gateway::config::{ConfigListeners, ListenRequest, ListenerId};
 use rollcall_core::gateway::homes::{HomeCandidate, Homes};
@@ -18,7 +19,7 @@ use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 use rollcall_core::meta::{MetaCommand, MetaState, drained};
 use rollcall_core::model::closing::{CloseReason, SocketEndedBy};
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeId, RegisterId};
+use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeCore, NodeId, RegisterId};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::nacos::config::ListenedConfig;
 use rollcall_core::protocol::nacos::{Instance, InstanceFilter, Visibility};
@@ -154,6 +155,20 @@ impl SimGateway {
         if now.monotonic.since(self.wakes_at) >= STALL {
             self.table.on_stall();
         }
+    }
+
+    /// Returns whether renewals wait on this core, or for their homes.
+    pub(in crate::owners) fn on_probed(
+        &mut self,
+        now: Now,
+        links: &[PeerSilence],
+        http_lag: Duration,
+    ) -> bool {
+        let links = links.to_vec();
+        self.table.set_time(now);
+        self.table
+            .on_lease_event(LeaseEvent::Probed { links, http_lag });
+        self.table.delays_renewals()
     }
 
     fn open(&mut self, app: usize, kind: ClientKind, port: u16) -> ConnectId {
@@ -390,6 +405,14 @@ impl ClusterWorld {
             CoreInput::Unreachable(nodes) => {
                 self.gateway(node, core).unreachable.clone_from(nodes);
                 self.update_homes(node, core);
+            }
+            CoreInput::Linked(peer) | CoreInput::LinkedFrom(NodeCore { node: peer, .. }) => {
+                let table = &mut self.gateway(node, core).table;
+                table.on_lease_event(LeaseEvent::Linked(*peer));
+            }
+            CoreInput::Load(signs) => {
+                let table = &mut self.gateway(node, core).table;
+                table.on_lease_event(LeaseEvent::ClusterLoad(*signs));
             }
             CoreInput::Session(session::Event::Draining) => {
                 let gateway = self.gateway(node, core);
