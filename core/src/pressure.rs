@@ -15,7 +15,7 @@ use crate::machine::Instant;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct NodePressure {
-    /// Admission control has recently refused requests.
+    /// The node has recently refused requests, or left them unread past their deadline.
     #[serde(rename = "shedding")]
     pub is_shedding: bool,
     /// The limit on client connections, if it has recently been reached.

@@ -35,6 +35,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rollcall_base::runtime::messages::ClusterTopology;
+use rollcall_core::admission::AdmissionCounts;
 use rollcall_core::auth::Permission;
 use rollcall_core::gateway::{Caller, Grant, Protocol, Refusal, RefusalKind};
 use rollcall_core::machine::{Instant, Now};
@@ -154,6 +155,15 @@ impl Nacos {
     pub(crate) fn backlog(&self) -> SocketBacklog {
         let server = self.server.borrow();
         server.as_ref().map(GrpcServer::backlog).unwrap_or_default()
+    }
+
+    /// The TLS handshakes of the gRPC port that could not start at once.
+    pub fn handshake_counts(&self) -> AdmissionCounts {
+        let server = self.server.borrow();
+        server
+            .as_ref()
+            .map(|it| it.handshakes().counts())
+            .unwrap_or_default()
     }
 
     /// Passes the input lag of the gRPC connections to the gateway, which probes them.

@@ -8,7 +8,7 @@ pub(super) fn write(text: &mut Exposition, pressure: NodePressure) {
     for (name, help, is_set) in [
         (
             "shedding",
-            "1 while the node refuses requests because it is overloaded.",
+            "1 while the node is overloaded, and refuses requests or cannot read them in time.",
             pressure.is_shedding,
         ),
         (

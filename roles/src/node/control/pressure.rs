@@ -39,10 +39,12 @@ impl PressureWatch {
         if load.is_any() || self.tracker.is_quota_reading_due(now) {
             self.tracker.on_quotas(now, self.quotas.read());
         }
-        if !self.tracker.on_shedding(load.is_shedding) {
+        // Heartbeats bypass admission control, so too many of them show only as input that stays unread.
+        let is_shedding = load.is_shedding || load.delays_registrations;
+        if !self.tracker.on_shedding(is_shedding) {
             return;
         }
-        if load.is_shedding {
+        if is_shedding {
             let cpu_quota = self.tracker.report().cpu_quota;
             tracing::warn!(target: "rollcall::control", cpu_quota, "this node is overloaded and has started shedding load");
         } else {

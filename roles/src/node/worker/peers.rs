@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use rollcall_base::runtime::messages::{ClusterTopology, MeshMessage, ToControl};
+use rollcall_core::admission::WorkClass;
 use rollcall_core::cluster::link::PeerSilence;
 use rollcall_core::cluster::load::LoadSigns;
 use rollcall_core::cluster::slots::Slot;
@@ -127,7 +128,15 @@ impl Worker {
     fn sample_load(&mut self) -> LoadSigns {
         let apis = &self.frontends.apis;
         let (bolt, grpc) = (self.frontends.bolt.backlog(), apis.nacos.backlog());
-        let counts = apis.gateway.requests.borrow().counts();
+        let mut counts = apis.gateway.requests.borrow().counts();
+        // Each port queues its own TLS handshakes.
+        let class = WorkClass::Handshake.index();
+        for port in [
+            self.frontends.bolt.handshakes().counts(),
+            apis.nacos.handshake_counts(),
+        ] {
+            counts.refused[class] += port.refused[class];
+        }
         let mut load = self.load_meter.sample(
             counts,
             bolt.input_lag.max(grpc.input_lag).max(apis.http_lag()),
