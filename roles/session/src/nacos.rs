@@ -152,7 +152,7 @@ impl Nacos {
     }
 
     /// How far this core is behind with the gRPC connections.
-    pub(crate) fn backlog(&self) -> SocketBacklog {
+    pub fn backlog(&self) -> SocketBacklog {
         let server = self.server.borrow();
         server.as_ref().map(GrpcServer::backlog).unwrap_or_default()
     }
