@@ -205,7 +205,7 @@ impl Workload {
         let layers = [preset.map(Preset::keys), file.map(read).transpose()?];
         let over = |defaults: toml::Table| -> Result<Self, String> {
             let mut keys = toml::Table::try_from(self).map_err(|it| it.to_string())?;
-            let given = layers.iter().flatten().cloned().flatten();
+            let given = layers.iter().flatten().flat_map(toml::Table::clone);
             keys.extend(
                 defaults
                     .into_iter()
