@@ -33,15 +33,16 @@ impl Fleet {
                 (WorkClass::Read, CallType::Query)
             }
         };
+        let is_deregistration = class == WorkClass::Registration && !is_wanted;
         let address = RequestSource::Address(AddressKey::exact(address_of(call.app, 0).ip()));
         Some(RequestTraits {
             source: call.connection.map_or(address, RequestSource::Connection),
             class,
-            is_deregistration: class == WorkClass::Registration && !is_wanted,
+            is_deregistration,
             is_refusable: if sdk.is_grpc() {
                 answers::may_shed(sdk.reported(), call_type)
             } else {
-                class == WorkClass::Read
+                !is_deregistration && call_type != CallType::Query
             },
             bytes,
         })
