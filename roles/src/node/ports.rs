@@ -98,16 +98,15 @@ impl BoundPorts {
         let prepare =
             |port: HttpListener| port.with_tls(tls.nacos_http()).with_admission(&admission);
         let dns_addresses = dns.iter().map(|bound| ("dns", bound.streams.address));
-        let nacos_http = transpose(nacos_http, cores)
-            .into_iter()
-            .zip(from_admin_port);
+        let other_listeners = addresses.chain(dns_addresses).collect();
+        let nacos_http = std::iter::zip(transpose(nacos_http, cores), from_admin_port);
         let nacos_http = nacos_http.map(|(listeners, from_admin_port)| HttpSources {
             listeners: listeners.into_iter().map(prepare).collect(),
             from_admin_port,
             capacity: capacity.clone(),
         });
         Ok(Self {
-            other_listeners: addresses.chain(dns_addresses).collect(),
+            other_listeners,
             bolt: bolt.iter().map(|bound| bound.address).collect(),
             clients: by_core(bolt, cores)
                 .into_iter()
