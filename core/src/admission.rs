@@ -133,6 +133,11 @@ impl<T> AdmissionControl<T> {
             self.stored_writes.room(now, conditions.stored_writes);
     }
 
+    /// The time of the current turn.
+    pub fn turn_began_at(&self) -> Instant {
+        self.now
+    }
+
     /// Lets only `count` more handshakes start until the next call.
     pub fn limit_handshakes(&mut self, count: u64) {
         self.room[WorkClass::Handshake.index()] = count;

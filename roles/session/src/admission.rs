@@ -61,12 +61,11 @@ impl AdmissionDriver {
                 AdmissionDecision::Refuse(HeldRequest::Bolt(id, frame)) => {
                     handler.refuse_held(id, &frame, net)
                 }
-                AdmissionDecision::Start(HeldRequest::Grpc(client, call, message)) => {
-                    apis.nacos.start_call(&client, call, &message)
+                AdmissionDecision::Start(HeldRequest::Grpc(call)) => {
+                    apis.nacos
+                        .start_call(&call.client, call.number, &call.message)
                 }
-                AdmissionDecision::Refuse(HeldRequest::Grpc(client, call, message)) => {
-                    apis.nacos.shed_call(&client, call, &message)
-                }
+                AdmissionDecision::Refuse(HeldRequest::Grpc(call)) => apis.nacos.shed_call(&call),
                 AdmissionDecision::Start(HeldRequest::Task(task)) => {
                     // Its client may have disconnected.
                     let _ = task.send(());

@@ -59,7 +59,7 @@ use outlets::Outlets;
 use service_lists::ServiceScans;
 
 pub(crate) use admission::HttpWork;
-pub use admission::{HeldRequest, SharedAdmission};
+pub use admission::{HeldCall, HeldRequest, SharedAdmission};
 pub(crate) use calls::Call;
 pub(crate) use config::{ImportFailure, ImportOutcome, ImportUpload};
 pub(crate) use grpc_client::{GrpcCall, GrpcClient, GrpcStream, ResponseKind};

@@ -80,6 +80,7 @@ pub struct Nacos {
     server: RefCell<Option<GrpcServer<Self>>>,
     pollers: Pollers,
     config_queries: config::QueryCache,
+    overload_responses: admission::OverloadResponses,
 }
 
 impl Nacos {
@@ -100,6 +101,7 @@ impl Nacos {
             server: RefCell::default(),
             pollers: Pollers::default(),
             config_queries: config::QueryCache::default(),
+            overload_responses: admission::OverloadResponses::default(),
         }
     }
 
@@ -225,7 +227,10 @@ impl Nacos {
         self.forget_ended_pollers();
         self.gateway.close_stalled();
         self.gateway.retry_config_notifications(now);
-        self.config_queries.clear();
+        // A saturated core has no time to encode the same entries again. The cache has its own size limit.
+        if !self.gateway.requests.borrow().has_waiting() {
+            self.config_queries.clear();
+        }
         self.gateway.datagrams.take();
     }
 

@@ -156,6 +156,13 @@ impl CallTable {
     }
 
     fn position(&self, id: u32) -> Option<usize> {
+        // A frame is mostly for the newest call, and a response for the oldest.
+        if self.0.back()?.id == id {
+            return Some(self.0.len() - 1);
+        } else if self.0.get(1)?.id == id {
+            // The client's long-lived stream comes before it.
+            return Some(1);
+        }
         self.0.binary_search_by_key(&id, |call| call.id).ok()
     }
 

@@ -1,12 +1,15 @@
 //! What can be told about a gRPC call without decoding it, so that holding or refusing it is cheap.
 
-use memchr::memmem;
+use std::sync::LazyLock;
+
+use memchr::memmem::Finder;
 
 use super::failure::CallType;
 use super::payload::peek_type;
-use super::request::NacosCall;
 
 const PERSISTENT: &[u8] = b"PersistentInstanceRequest";
+static DEREGISTRATION: LazyLock<Finder<'static>> =
+    LazyLock::new(|| Finder::new(r#""deregisterInstance""#));
 
 /// An undecoded call.
 #[derive(Clone, Copy, Debug)]
@@ -32,15 +35,6 @@ impl<'a> CallPreview<'a> {
 
     /// Whether it looks like a deregistration. Metadata can imitate that, which only changes its place in a queue.
     pub fn is_deregistration(self) -> bool {
-        self.call_type == CallType::Instance
-            && memmem::find(self.message, br#""deregisterInstance""#).is_some()
-    }
-
-    /// The id to echo in the response. Most SDKs send none.
-    pub fn request_id(self) -> String {
-        match memmem::find(self.message, br#""requestId""#) {
-            Some(_) => NacosCall::identify(self.message).1,
-            None => String::new(),
-        }
+        self.call_type == CallType::Instance && DEREGISTRATION.find(self.message).is_some()
     }
 }

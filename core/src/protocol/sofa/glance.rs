@@ -1,5 +1,9 @@
 //! Looks into a registration without validating it: for the log, and for admission control.
 
+use std::sync::LazyLock;
+
+use memchr::memmem::Finder;
+
 use super::fields::read_message;
 use crate::protocol::bolt::Frame;
 
@@ -38,7 +42,8 @@ impl Glance {
 /// Whether a frame looks like the end of a registration, which has this `eventType`. Published data can
 /// imitate that, which only changes its place in a queue.
 pub fn is_unregistration(frame: &Frame<'_>) -> bool {
-    memchr::memmem::find(frame.content, b"\x0aUNREGISTER").is_some()
+    static EVENT_TYPE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\x0aUNREGISTER"));
+    EVENT_TYPE.find(frame.content).is_some()
 }
 
 /// Truncates a name for the log.

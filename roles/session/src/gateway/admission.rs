@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 use rollcall_core::admission::{AdmissionControl, RequestSource, RequestTraits, WorkClass};
 use rollcall_core::model::names::ConnectId;
+use rollcall_core::protocol::nacos::failure::CallType;
 use rollcall_core::support::address_key::AddressKey;
 use rollcall_io::clock::CoreClock;
 
@@ -20,8 +21,8 @@ pub type SharedAdmission = Rc<RefCell<AdmissionControl<HeldRequest>>>;
 pub enum HeldRequest {
     /// A Bolt frame, with its connection.
     Bolt(ConnectId, Box<[u8]>),
-    /// The message of a gRPC call, with its client and stream.
-    Grpc(Rc<GrpcClient>, u32, Bytes),
+    /// A gRPC call.
+    Grpc(HeldCall),
     /// A task that handles an HTTP request. Dropping the sender refuses it.
     Task(oneshot::Sender<()>),
 }
@@ -35,6 +36,15 @@ pub(crate) enum HttpWork {
     Unrefusable(WorkClass),
     /// It goes before new work. Its client is about to exit, so it is not refused either.
     Deregistration(WorkClass),
+}
+
+/// An undecoded gRPC call.
+pub struct HeldCall {
+    pub(crate) client: Rc<GrpcClient>,
+    /// Its HTTP/2 stream.
+    pub(crate) number: u32,
+    pub(crate) call_type: CallType,
+    pub(crate) message: Bytes,
 }
 
 impl Gateway {

@@ -1,36 +1,52 @@
 //! Passes gRPC calls through admission control.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use rollcall_core::admission::{OVERLOADED, RequestSource, RequestTraits, WorkClass};
 use rollcall_core::gateway::{Protocol, RefusalKind, answers};
 use rollcall_core::limits;
+use rollcall_core::protocol::nacos::GrpcMessage;
+use rollcall_core::protocol::nacos::failure::{CallType, Failure};
 use rollcall_core::protocol::nacos::preview::CallPreview;
-use rollcall_io::clock::CoreClock;
 
-use crate::gateway::{GrpcClient, HeldRequest};
+use crate::gateway::{GrpcClient, HeldCall, HeldRequest};
 
 use super::Nacos;
 use super::setup::is_admitted;
 
+/// The encoded refusals, one for each form and type of call. They echo no request id, which SDKs do not need.
+#[derive(Default)]
+pub(super) struct OverloadResponses(RefCell<Vec<((Failure, CallType), GrpcMessage)>>);
+
+impl OverloadResponses {
+    fn get(&self, failure: Failure, call_type: CallType) -> GrpcMessage {
+        let mut known = self.0.borrow_mut();
+        if let Some((_, response)) = known.iter().find(|(key, _)| *key == (failure, call_type)) {
+            return response.clone();
+        }
+        let response = failure.encode(call_type, "", OVERLOADED);
+        known.push(((failure, call_type), response.clone()));
+        response
+    }
+}
+
 impl Nacos {
     /// Starts a call that has arrived, or lets it wait.
-    pub(super) fn admit_call(self: &Rc<Self>, client: &Rc<GrpcClient>, call: u32, message: Bytes) {
-        // A call without a stream must make its client reconnect, which a refusal would not.
-        let class = WorkClass::of_call(CallPreview::of(&message)).filter(|_| is_admitted(client));
-        match class.filter(|&it| !self.gateway.requests.borrow_mut().try_start(it)) {
-            Some(class) => self.hold_call(client, call, message, class),
-            None => self.start_call(client, call, &message),
-        }
-    }
-
-    #[inline(never)]
-    fn hold_call(&self, client: &Rc<GrpcClient>, call: u32, message: Bytes, class: WorkClass) {
-        let now = CoreClock::now();
-        self.gateway
-            .update_at(now, |table| table.mark_active(client.id()));
+    pub(super) fn admit_call(
+        self: &Rc<Self>,
+        client: &Rc<GrpcClient>,
+        number: u32,
+        message: Bytes,
+    ) {
         let preview = CallPreview::of(&message);
+        // A call without a stream must make its client reconnect, which a refusal would not.
+        let class = WorkClass::of_call(preview).filter(|_| is_admitted(client));
+        let Some(class) = class.filter(|&it| !self.gateway.requests.borrow_mut().try_start(it))
+        else {
+            return self.start_call(client, number, &message);
+        };
         let traits = RequestTraits {
             source: RequestSource::Connection(client.id()),
             class,
@@ -39,14 +55,20 @@ impl Nacos {
             // The gRPC server limits the memory of longer messages, which arrive in pieces.
             bytes: message.len().min(limits::GRPC_WINDOW_BYTES as usize),
         };
-        let request = HeldRequest::Grpc(Rc::clone(client), call, message);
+        let call = HeldCall {
+            client: Rc::clone(client),
+            number,
+            call_type: preview.call_type,
+            message,
+        };
+        let now = self.gateway.requests.borrow().turn_began_at();
         let held = self
             .gateway
             .requests
             .borrow_mut()
-            .hold(now.monotonic, traits, request);
-        if let Err(HeldRequest::Grpc(_, _, message)) = held {
-            self.shed_call(client, call, &message);
+            .hold(now, traits, HeldRequest::Grpc(call));
+        if let Err(HeldRequest::Grpc(call)) = held {
+            self.shed_call(&call);
         }
     }
 
@@ -55,14 +77,11 @@ impl Nacos {
         self.on_call(client, call, message);
     }
 
-    pub(crate) fn shed_call(&self, client: &GrpcClient, call: u32, message: &[u8]) {
-        let preview = CallPreview::of(message);
-        let failure = answers::refused(client.sdk.get(), preview.call_type, RefusalKind::Busy);
+    pub(crate) fn shed_call(&self, call: &HeldCall) {
+        let failure = answers::refused(call.client.sdk.get(), call.call_type, RefusalKind::Busy);
+        let response = self.overload_responses.get(failure, call.call_type);
         self.gateway.count_shed(Protocol::NacosGrpc);
-        client.outbox.respond(
-            call,
-            failure.encode(preview.call_type, &preview.request_id(), OVERLOADED),
-        );
+        call.client.outbox.respond(call.number, response);
     }
 
     /// Drops the waiting calls of a client that has disconnected, except for its deregistrations.
@@ -70,8 +89,8 @@ impl Nacos {
         let source = RequestSource::Connection(client.id());
         let deregistrations = self.gateway.requests.borrow_mut().on_closed(source);
         for request in deregistrations {
-            if let HeldRequest::Grpc(client, call, message) = request {
-                self.start_call(&client, call, &message);
+            if let HeldRequest::Grpc(call) = request {
+                self.start_call(&call.client, call.number, &call.message);
             }
         }
     }
