@@ -169,11 +169,16 @@ impl<T> AdmissionControl<T> {
         Ok(())
     }
 
-    /// Whether a transport should stop reading from a client until some of its requests have left the queue.
-    pub fn should_pause(&self, source: RequestSource, class: WorkClass) -> bool {
-        let waiting = self.waiting_of(source, class);
-        waiting >= limits::ADMISSION_WAITING_PER_CONNECTION_MAX
-            || waiting > 0 && self.waiting_bytes() >= self.bytes_max / 4 * 3
+    /// Whether a transport must stop reading from a client until one of its requests has left the queue.
+    /// That slows the client down, so its requests are not refused for their wait.
+    pub fn try_pause(&mut self, source: RequestSource, class: WorkClass) -> bool {
+        let is_short_of_memory = self.waiting_bytes() >= self.bytes_max / 4 * 3;
+        let waiting_max = if is_short_of_memory {
+            1
+        } else {
+            limits::ADMISSION_WAITING_PER_CONNECTION_MAX
+        };
+        self.waiting[class.index()].pause_at(source, waiting_max)
     }
 
     /// Appends the waiting requests that start in this turn, and those that are refused.

@@ -374,3 +374,19 @@ fn a_handshake_waits_until_its_client_leaves_or_a_long_deadline_passes() {
         [Refuse(0)]
     );
 }
+
+#[test]
+fn a_client_that_is_paused_is_not_refused_too() {
+    let (mut control, traits) = (control(), registration(1));
+    let mut held = 0;
+    while !control.try_pause(traits.source, traits.class) {
+        assert_eq!(control.hold(at(0), traits, held), Ok(()));
+        held += 1;
+    }
+
+    assert_eq!(held, limits::ADMISSION_WAITING_PER_CONNECTION_MAX);
+    assert_eq!(
+        release(&mut control, at(9_000), unconfirmed(0)),
+        Vec::from_iter((0..held).map(Start))
+    );
+}

@@ -42,6 +42,8 @@ struct WaitingRequest<T> {
 struct SourceQueue<T> {
     requests: VecDeque<WaitingRequest<T>>,
     deregistrations: usize,
+    /// Its transport has stopped reading since the queue was last empty.
+    was_paused: bool,
     line: Line,
     /// Identifies its entry in that line. Its entries with other tickets are outdated.
     ticket: u64,
@@ -103,6 +105,19 @@ impl<T> WaitingRequests<T> {
         self.sources.get(&source).map_or(0, |it| it.requests.len())
     }
 
+    /// Marks a source as paused if this many of its requests wait. Returns whether it did.
+    pub(super) fn pause_at(&mut self, source: RequestSource, len: usize) -> bool {
+        let Some(queue) = self
+            .sources
+            .get_mut(&source)
+            .filter(|it| it.requests.len() >= len)
+        else {
+            return false;
+        };
+        queue.was_paused = true;
+        true
+    }
+
     pub(super) fn push(&mut self, now: Instant, traits: RequestTraits, request: T) {
         let queue = self
             .sources
@@ -110,6 +125,7 @@ impl<T> WaitingRequests<T> {
             .or_insert_with(|| SourceQueue {
                 requests: VecDeque::new(),
                 deregistrations: 0,
+                was_paused: false,
                 line: Line::Single,
                 ticket: 0,
             });
@@ -185,7 +201,9 @@ impl<T> WaitingRequests<T> {
                 continue;
             };
             let mut line = queue.line;
-            while let Some(oldest) = queue.requests.front().filter(|it| it.arrived_at < cutoff) {
+            while !queue.was_paused
+                && let Some(oldest) = queue.requests.front().filter(|it| it.arrived_at < cutoff)
+            {
                 if !oldest.traits.is_refusable {
                     line = Line::Urgent;
                     break;
@@ -268,7 +286,10 @@ impl<T> SourceQueue<T> {
                 is_deregistration,
                 ..
             } = oldest.traits;
-            let is_stale = oldest.arrived_at < cutoff && is_refusable && !is_deregistration;
+            let is_stale = oldest.arrived_at < cutoff
+                && is_refusable
+                && !is_deregistration
+                && !self.was_paused;
             let is_unordered = matches!(
                 (source, class),
                 (

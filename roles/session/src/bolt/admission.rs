@@ -30,7 +30,7 @@ impl ClientHandler {
         out: &mut Vec<u8>,
     ) -> Flow {
         let source = RequestSource::Connection(id);
-        if self.requests.borrow().should_pause(source, class) {
+        if self.requests.borrow_mut().try_pause(source, class) {
             return Flow::Pause;
         }
         let traits = RequestTraits {
