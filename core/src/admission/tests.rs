@@ -390,3 +390,25 @@ fn a_client_that_is_paused_is_not_refused_too() {
         Vec::from_iter((0..held).map(Start))
     );
 }
+
+#[test]
+fn batches_of_stored_writes_do_not_grow_without_end() {
+    const WRITE_MS: u32 = 20;
+    let (mut control, mut conditions) = (control::<()>(), TurnConditions::default());
+    let (mut ends_at_ms, mut batch) = (0, 0);
+    for ms in (0..120_000).step_by(10) {
+        let is_committed = ends_at_ms <= ms;
+        if is_committed {
+            conditions.stored_writes.finished += batch;
+        }
+        control.begin_turn(at(ms), &conditions);
+        while control.try_start(WorkClass::StoredWrite) {
+            conditions.stored_writes.started += 1;
+        }
+        if is_committed {
+            batch = conditions.stored_writes.started - conditions.stored_writes.finished;
+            ends_at_ms = ms + WRITE_MS * batch as u32;
+            assert!(ends_at_ms - ms < 1_800, "a batch of {batch} at {ms} ms");
+        }
+    }
+}

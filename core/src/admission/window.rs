@@ -26,6 +26,9 @@ pub(super) struct ProgressWindow {
     /// The part of `finished` that is too old to count. It follows with a delay of about `time`.
     forgotten: u64,
     aged_at: Instant,
+    /// The count and the time of the start whose end gives the next `latency`.
+    timed: Option<(u64, Instant)>,
+    latency: Duration,
     /// The work that started up to this count is stuck if it is unfinished.
     stuck_through: u64,
     /// The next value of `stuck_through`, and when it applies.
@@ -38,6 +41,8 @@ impl ProgressWindow {
             time,
             size_min,
             forgotten: 0,
+            timed: None,
+            latency: Duration::ZERO,
             aged_at: Instant::default(),
             stuck_through: 0,
             next_stuck: (0, Instant::default()),
@@ -50,11 +55,27 @@ impl ProgressWindow {
         if now >= self.aged_at + limits::ADMISSION_CHECK_INTERVAL {
             self.age(now, progress);
         }
-        let size = self.size_min + progress.finished.saturating_sub(self.forgotten);
+        self.measure(now, progress);
+        let mut recent = progress.finished.saturating_sub(self.forgotten);
+        // A batch ends all at once, and would look quick however long it has taken.
+        if self.latency > self.time {
+            recent = (recent as f64 * self.time.div_duration_f64(self.latency)) as u64;
+        }
+        let size = self.size_min + recent;
         let in_progress = progress
             .started
             .saturating_sub(progress.finished.max(self.stuck_through));
         size.saturating_sub(in_progress)
+    }
+
+    #[inline]
+    fn measure(&mut self, now: Instant, progress: WorkProgress) {
+        if let Some((_, began_at)) = self.timed.take_if(|(count, _)| progress.finished >= *count) {
+            self.latency = now.since(began_at);
+        }
+        if progress.started > progress.finished {
+            self.timed.get_or_insert((progress.started, now));
+        }
     }
 
     #[cold]
@@ -64,6 +85,10 @@ impl ProgressWindow {
         // At a steady rate, this keeps the completions of `time`, however often it runs.
         let kept = recent as f64 * self.time.div_duration_f64(self.time + elapsed);
         self.forgotten = progress.finished.saturating_sub(kept as u64);
+        // Work that ends within its turn is never timed.
+        if progress.started == progress.finished && self.timed.is_none() {
+            self.latency = Duration::ZERO;
+        }
         let (started, due_at) = self.next_stuck;
         if due_at <= now {
             self.stuck_through = started;

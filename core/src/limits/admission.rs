@@ -33,7 +33,7 @@ pub const ADMISSION_REGISTRATION_TIME: Duration = Duration::from_millis(500);
 /// It may have this many more, so that a burst on an idle core can begin.
 pub const ADMISSION_REGISTRATIONS_MIN: u64 = 128;
 /// The same time for writes through Raft, which wait for the previous batch and for disks.
-pub const ADMISSION_STORED_WRITE_TIME: Duration = Duration::from_secs(1);
+pub const ADMISSION_STORED_WRITE_TIME: Duration = Duration::from_millis(700);
 /// The same number for those writes.
 pub const ADMISSION_STORED_WRITES_MIN: u64 = 16;
 /// Work that is unfinished after this long waits for something other than its turn, and holds up no other work.
