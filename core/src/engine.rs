@@ -38,6 +38,9 @@ use stored::StoredState;
 
 /// Rounds of timeouts in one turn, after which the driver serves its sockets again.
 const ROUNDS_PER_TURN: usize = 3;
+/// A turn sends one slice of pushes, and this many more for each of its responses. Otherwise requests
+/// would starve the pushes of a saturated core, whose turns are few.
+const PUSHES_PER_RESPONSE: usize = 4;
 /// Queued events at which the session handles them. It prefetches for the whole batch, so it waits
 /// for memory only once.
 const EVENT_BATCH: usize = 16;
@@ -379,9 +382,11 @@ impl<O: Observer> Engine<O> {
     /// Returns whether anything was due.
     pub fn handle_due(&mut self) -> bool {
         let mut worked = false;
-        let limit = self.output.local_len() + limits::FANOUT_SLICE;
-        for _ in 0..ROUNDS_PER_TURN {
-            // More than one slice of pushes would keep requests waiting.
+        let responses = self.output.clients.len() + self.output.barriers.len();
+        let extra_slices = PUSHES_PER_RESPONSE * responses / limits::FANOUT_SLICE;
+        let limit = self.output.local_len() + (1 + extra_slices) * limits::FANOUT_SLICE;
+        for _ in 0..ROUNDS_PER_TURN + extra_slices {
+            // More pushes would keep requests waiting.
             if !self.is_due() || self.output.local_len() >= limit {
                 break;
             }

@@ -11,6 +11,8 @@ use crate::limits;
 /// A core that is behind with its sockets starts one in this many arrivals. Reading and refusing are not
 /// free, so starting fewer would gain little time.
 const ARRIVALS_PER_START: u64 = 4;
+/// However long turns are, one in this many starts. A core that only refuses is of no use to anyone.
+const ARRIVALS_PER_START_MAX: u64 = 16;
 
 #[derive(Debug)]
 pub(super) struct TurnBudget {
@@ -80,6 +82,9 @@ impl TurnBudget {
         if conditions.input_lag > limits::ADMISSION_SOCKET_LAG_MAX && arrivals > 0 {
             self.limit = self.limit.min(arrivals / ARRIVALS_PER_START);
         }
-        self.limit = self.limit.max(limits::ADMISSION_STARTS_MIN);
+        self.limit = self
+            .limit
+            .max(arrivals / ARRIVALS_PER_START_MAX)
+            .max(limits::ADMISSION_STARTS_MIN);
     }
 }

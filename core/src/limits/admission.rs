@@ -16,10 +16,11 @@ pub const ADMISSION_HANDSHAKE_STALE_AFTER: Duration = Duration::from_millis(250)
 pub const ADMISSION_HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Interval at which waiting requests are checked for their deadline.
 pub const ADMISSION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The length of a turn that a saturated core aims for. Links and health checks wait this long.
-pub const ADMISSION_TURN: Duration = Duration::from_millis(100);
+/// The length of a turn that a saturated core aims for. Links and health checks wait this long. A CPU
+/// quota alone can stop a core for over 100 ms.
+pub const ADMISSION_TURN: Duration = Duration::from_millis(250);
 /// The same while it refuses requests. In longer turns, more requests share each receive and send.
-pub const ADMISSION_TURN_WHEN_SHEDDING: Duration = Duration::from_millis(250);
+pub const ADMISSION_TURN_WHEN_SHEDDING: Duration = Duration::from_millis(500);
 /// A core whose sockets have had unread input, or deferred sends, for this long is behind with them.
 pub const ADMISSION_SOCKET_LAG_MAX: Duration = Duration::from_millis(500);
 /// Number of requests that may start in a turn, however long turns are.
@@ -29,7 +30,7 @@ pub const ADMISSION_STARTS_AFTER_SLEEP: u64 = 256;
 /// Number of one client's waiting requests that start before the next client's.
 pub const ADMISSION_STARTS_PER_CLIENT: usize = 8;
 /// A core has as many registrations in progress as their owners confirm in this time.
-pub const ADMISSION_REGISTRATION_TIME: Duration = Duration::from_millis(500);
+pub const ADMISSION_REGISTRATION_TIME: Duration = Duration::from_millis(600);
 /// It may have this many more, so that a burst on an idle core can begin.
 pub const ADMISSION_REGISTRATIONS_MIN: u64 = 128;
 /// The same time for writes through Raft, which wait for the previous batch and for disks.
