@@ -33,7 +33,7 @@ pub struct ControlClient {
     reads: Rc<RequestQueue>,
     others: Rc<RequestQueue>,
     barriers: Rc<RequestQueue>,
-    write_progress: Cell<WorkProgress>,
+    write_progress: Rc<Cell<WorkProgress>>,
     /// When the last barrier began that this core has passed.
     caught_up_at: Cell<Instant>,
 }
@@ -42,29 +42,28 @@ struct PendingRequest {
     response: oneshot::Sender<Option<ControlResponse>>,
     /// Held until the response, because the work goes on if the client disconnects.
     _permit: RequestPermit,
+    _write: Option<WriteInProgress>,
 }
 
 /// Counts a write as unfinished until it is dropped.
-struct WriteInProgress<'a>(&'a ControlClient);
+struct WriteInProgress(Rc<Cell<WorkProgress>>);
 
-impl<'a> WriteInProgress<'a> {
-    fn begin(client: &'a ControlClient) -> Self {
+impl WriteInProgress {
+    fn begin(client: &ControlClient) -> Self {
         client.write_progress.update(|it| WorkProgress {
             started: it.started + 1,
             ..it
         });
-        Self(client)
+        Self(Rc::clone(&client.write_progress))
     }
 }
 
-impl Drop for WriteInProgress<'_> {
+impl Drop for WriteInProgress {
     fn drop(&mut self) {
-        self.0.write_progress.update(|it| WorkProgress {
+        self.0.update(|it| WorkProgress {
             finished: it.finished + 1,
             ..it
         });
-        // A waiting write may start.
-        self.0.wake_handle.wake_if_asleep();
     }
 }
 
@@ -80,7 +79,7 @@ impl ControlClient {
             others: RequestQueue::new("requests", limits::NACOS_CONTROL_REQUESTS_MAX),
             barriers: RequestQueue::new("listeners", 1),
             caught_up_at: Cell::default(),
-            write_progress: Cell::default(),
+            write_progress: Rc::default(),
         }
     }
 
@@ -108,9 +107,9 @@ impl ControlClient {
         client: IpAddr,
         request: ControlRequest,
     ) -> Result<ControlResponse, Refusal> {
-        let _counted = WriteInProgress::begin(self);
+        let write = WriteInProgress::begin(self);
         let permit = self.writes.acquire(client).await?;
-        self.exchange(permit, request).await
+        self.exchange_counted(permit, Some(write), request).await
     }
 
     /// Sends a client's query when it is that client's turn.
@@ -159,8 +158,9 @@ impl ControlClient {
         &self,
         request: ControlRequest,
     ) -> Result<ControlResponse, Refusal> {
-        let _counted = WriteInProgress::begin(self);
-        self.exchange(RequestPermit::UNLIMITED, request).await
+        let write = WriteInProgress::begin(self);
+        self.exchange_counted(RequestPermit::UNLIMITED, Some(write), request)
+            .await
     }
 
     /// How many writes of clients have begun and ended.
@@ -174,6 +174,15 @@ impl ControlClient {
         permit: RequestPermit,
         request: ControlRequest,
     ) -> Result<ControlResponse, Refusal> {
+        self.exchange_counted(permit, None, request).await
+    }
+
+    async fn exchange_counted(
+        &self,
+        permit: RequestPermit,
+        write: Option<WriteInProgress>,
+        request: ControlRequest,
+    ) -> Result<ControlResponse, Refusal> {
         let (response, receiver) = oneshot::channel();
         {
             let mut pending = self.pending.borrow_mut();
@@ -185,6 +194,7 @@ impl ControlClient {
             let waiting = PendingRequest {
                 response,
                 _permit: permit,
+                _write: write,
             };
             pending.insert(number, waiting);
             self.send(ToControl::Request(self.core, number, request));
@@ -202,4 +212,25 @@ impl ControlClient {
 /// The refusal of a request that got no usable response.
 pub(super) fn no_response() -> Refusal {
     Refusal::new(RefusalKind::Unavailable, "a node did not respond; retry")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[test]
+    fn a_write_whose_client_has_left_is_in_progress_until_its_response() {
+        let client = ControlClient::new(CoreId(0), WakeHandle::new().expect("a descriptor"));
+        let mut write = Box::pin(client.write_config(ControlRequest::CatchUp));
+        let mut context = Context::from_waker(Waker::noop());
+        assert!(write.as_mut().poll(&mut context).is_pending());
+
+        drop(write);
+        assert_eq!(client.write_progress().finished, 0);
+
+        client.on_response(0, None);
+        assert_eq!(client.write_progress().finished, 1);
+    }
 }
