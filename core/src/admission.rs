@@ -61,6 +61,8 @@ pub struct AdmissionCounts {
     pub refused: [u64; WorkClass::ALL.len()],
     /// When the last one was refused.
     pub refused_at: Option<Instant>,
+    /// Rises while registrations that must not be refused wait past their deadline.
+    pub overdue_registrations: u64,
 }
 
 /// The admission control of one core. `T` is a waiting request, which it never looks at.
@@ -268,7 +270,10 @@ impl<T> AdmissionControl<T> {
 
     /// The counts since the start.
     pub fn counts(&self) -> AdmissionCounts {
-        self.counts
+        AdmissionCounts {
+            overdue_registrations: self.waiting[WorkClass::Registration.index()].overdue_count,
+            ..self.counts
+        }
     }
 
     fn is_shedding(&self) -> bool {

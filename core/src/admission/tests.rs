@@ -264,6 +264,7 @@ fn a_request_whose_client_would_not_retry_outlasts_its_deadline() {
         release(&mut control, at(2_100), unconfirmed(1_000)),
         [Refuse("java")]
     );
+    assert_eq!(control.counts().overdue_registrations, 1);
     assert_eq!(
         release(&mut control, at(9_000), unconfirmed(1_000)),
         [Start("go")]

@@ -76,6 +76,8 @@ pub(super) struct WaitingRequests<T> {
     sources: SeededMap<RequestSource, SourceQueue<T>>,
     lines: Lines,
     totals: WaitingTotals,
+    /// How often a check has left a source with a request past its deadline.
+    pub(super) overdue_count: u64,
 }
 
 impl<T> WaitingRequests<T> {
@@ -84,6 +86,7 @@ impl<T> WaitingRequests<T> {
             sources: seed.map(),
             lines: Lines::default(),
             totals: WaitingTotals::default(),
+            overdue_count: 0,
         }
     }
 
@@ -215,10 +218,11 @@ impl<T> WaitingRequests<T> {
                         .map(AdmissionDecision::Refuse),
                 );
             }
-            if queue.requests.is_empty() {
-                self.sources.remove(&source);
-            } else {
+            if let Some(oldest) = queue.requests.front() {
+                self.overdue_count += u64::from(oldest.arrived_at < cutoff);
                 self.lines.join(line, source, queue);
+            } else {
+                self.sources.remove(&source);
             }
         }
         refused

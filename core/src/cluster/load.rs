@@ -78,6 +78,7 @@ impl CoreLoadMeter {
             is_shedding: counts.refused != previous.refused,
             delays_registrations: has_refused(WorkClass::Registration)
                 || has_refused(WorkClass::Handshake)
+                || counts.overdue_registrations > previous.overdue_registrations
                 || input_lag >= limits::ADMISSION_WAIT_MAX,
             ..LoadSigns::default()
         }
@@ -146,6 +147,18 @@ impl LoadWatch {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn overdue_registrations_are_a_sign_without_any_refusal() {
+        let mut meter = CoreLoadMeter::default();
+        let counts = AdmissionCounts {
+            overdue_registrations: 1,
+            ..AdmissionCounts::default()
+        };
+
+        assert!(meter.sample(counts, Duration::ZERO).delays_registrations);
+        assert!(!meter.sample(counts, Duration::ZERO).is_any());
+    }
 
     #[test]
     fn refused_registrations_and_handshakes_delay_registrations_once() {
