@@ -180,6 +180,11 @@ impl PeerMessenger {
         newest.into_values().collect()
     }
 
+    /// The nodes to which links are kept.
+    pub fn peer_ids(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.keys().copied()
+    }
+
     /// Queues messages. One without a link is dropped, and the caller is notified when the next
     /// link is up.
     pub fn send(&mut self, messages: impl IntoIterator<Item = (NodeId, Box<PeerMessage>)>) {

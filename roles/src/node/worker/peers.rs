@@ -3,6 +3,7 @@
 //! An incoming message arrives on one core and takes one hop to the core that has its slot. An
 //! outgoing message uses the links of the sending core.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rollcall_base::runtime::messages::{ClusterTopology, MeshMessage, ToControl};
@@ -104,13 +105,15 @@ impl Worker {
         {
             silences = channels.silences();
             links.charge.set(channels.memory_bytes());
+            // The heartbeats of a busy peer are late, but its messages keep arriving on its own link.
+            let is_active = |link: &&PeerSilence| link.silent_for <= limits::ADMISSION_PEER_SILENCE;
+            let active: BTreeSet<_> = silences
+                .iter()
+                .filter(is_active)
+                .map(|it| it.node)
+                .collect();
+            self.admission.has_silent_peer = channels.peer_ids().any(|it| !active.contains(&it));
         }
-        // The heartbeats of a busy peer are late, but its messages keep arriving on its own link.
-        let is_silent = |link: &PeerSilence| link.silent_for > limits::ADMISSION_PEER_SILENCE;
-        let links_of = |node: NodeId| silences.iter().filter(move |link| link.node == node);
-        self.admission.has_silent_peer = silences
-            .iter()
-            .any(|link| is_silent(link) && links_of(link.node).all(is_silent));
         let apis = &self.frontends.apis;
         apis.gateway.on_lease_event(LeaseEvent::Probed {
             links: silences.clone(),
