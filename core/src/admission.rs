@@ -159,8 +159,9 @@ impl<T> AdmissionControl<T> {
     /// Queues a request that may not start yet. Returns it if there is no memory for it, and counts it as refused.
     pub fn hold(&mut self, now: Instant, traits: RequestTraits, request: T) -> Result<(), T> {
         // The last quarter is left to the clients that do not flood, and to those that would not retry.
-        let is_dispensable =
-            || traits.is_refusable && self.waiting_of(traits.source, traits.class) > 0;
+        let needs_reserve =
+            !traits.is_refusable && traits.bytes <= limits::ADMISSION_RESERVED_REQUEST_BYTES_MAX;
+        let is_dispensable = || !needs_reserve && self.waiting_of(traits.source, traits.class) > 0;
         let bytes = self.waiting_bytes();
         if bytes >= self.bytes_max || bytes >= self.bytes_max / 4 * 3 && is_dispensable() {
             self.on_refused(traits.class, 1);

@@ -413,3 +413,18 @@ fn batches_of_stored_writes_do_not_grow_without_end() {
         }
     }
 }
+
+#[test]
+fn work_that_bypasses_admission_cannot_keep_the_window_shut() {
+    let (mut control, mut conditions) = (control::<()>(), unconfirmed(10_000));
+    conditions.registrations.finished = 100;
+
+    control.begin_turn(at(0), &conditions);
+
+    assert_eq!(
+        (0..100)
+            .filter(|_| control.try_start(WorkClass::Registration))
+            .count(),
+        25
+    );
+}

@@ -9,6 +9,10 @@ use std::time::Duration;
 use crate::limits;
 use crate::machine::Instant;
 
+/// Even a full window makes room after this many completions. Renewals bypass admission and can register
+/// an instance, so they could otherwise keep it full.
+const COMPLETIONS_PER_START_MAX: u64 = 4;
+
 /// Counts of work since the start of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WorkProgress {
@@ -25,6 +29,8 @@ pub(super) struct ProgressWindow {
     size_min: u64,
     /// The part of `finished` that is too old to count. It follows with a delay of about `time`.
     forgotten: u64,
+    /// The part of `finished` that has given its minimum of room.
+    shared: u64,
     aged_at: Instant,
     /// The count and the time of the start whose end gives the next `latency`.
     timed: Option<(u64, Instant)>,
@@ -41,6 +47,7 @@ impl ProgressWindow {
             time,
             size_min,
             forgotten: 0,
+            shared: 0,
             timed: None,
             latency: Duration::ZERO,
             aged_at: Instant::default(),
@@ -65,7 +72,9 @@ impl ProgressWindow {
         let in_progress = progress
             .started
             .saturating_sub(progress.finished.max(self.stuck_through));
-        size.saturating_sub(in_progress)
+        let room_min = progress.finished.saturating_sub(self.shared) / COMPLETIONS_PER_START_MAX;
+        self.shared += room_min * COMPLETIONS_PER_START_MAX;
+        size.saturating_sub(in_progress).max(room_min)
     }
 
     #[inline]

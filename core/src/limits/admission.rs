@@ -45,3 +45,6 @@ pub const ADMISSION_PEER_SILENCE: Duration = Duration::from_millis(1_300);
 pub const ADMISSION_WAITING_PER_CONNECTION_MAX: usize = 128;
 /// The memory of a waiting request, apart from its content.
 pub const ADMISSION_REQUEST_OVERHEAD_BYTES: usize = 256;
+/// Larger requests do not get the memory that is reserved for clients that would not retry. One connection
+/// could otherwise take all of it.
+pub const ADMISSION_RESERVED_REQUEST_BYTES_MAX: usize = 4 << 10;
