@@ -311,7 +311,10 @@ impl<H: GatewayHost> GatewayTable<H> {
             // A stall restarts the wait, because the list may be among the unread input.
             let stalled_at = self.condition.stalled_at.unwrap_or_default();
             let waited = now.since(call.accepted_at.max(stalled_at));
-            if waited >= limits::NACOS_LIST_TIMEOUT {
+            // A late check must not skip the attempt with the last known list.
+            let has_list_to_take =
+                call.skipped.is_some() && call.floor != Some(DatumVersion::new(0));
+            if waited >= limits::NACOS_LIST_TIMEOUT && !has_list_to_take {
                 self.answer_without_list(number);
                 self.end_list_call(number);
                 continue;
