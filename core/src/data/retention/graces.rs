@@ -102,6 +102,7 @@ impl GracePeriods {
     /// Starts the grace periods of a session that has left the table.
     pub(super) fn on_lost(&mut self, now: Instant, session: &SessionNode, grace: Duration) {
         self.return_expected_until = now + limits::MISSING_NODE_TTL;
+        self.silent.on_lost(now, session);
         for class in ClientClass::ALL {
             let group = GraceGroup {
                 node: session.node,
