@@ -135,6 +135,15 @@ impl<T> AdmissionControl<T> {
             self.stored_writes.room(now, conditions.stored_writes);
     }
 
+    /// Whether a driver may treat the turn at `now` as part of the previous one, and omit [`Self::begin_turn`].
+    /// That spares a lightly loaded core, which takes several turns for each request.
+    #[inline]
+    pub fn can_extend_turn(&self, now: Instant) -> bool {
+        now < self.now + limits::ADMISSION_TURN_MIN
+            && self.budget.is_barely_used()
+            && !self.has_waiting()
+    }
+
     /// The time of the current turn.
     pub fn turn_began_at(&self) -> Instant {
         self.now

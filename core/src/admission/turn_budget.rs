@@ -43,6 +43,11 @@ impl TurnBudget {
     }
 
     #[inline]
+    pub(super) fn is_barely_used(&self) -> bool {
+        self.arrivals.max(self.spent) < limits::ADMISSION_STARTS_MIN / 2
+    }
+
+    #[inline]
     pub(super) fn spend(&mut self, cost: u64) {
         self.spent += cost;
     }

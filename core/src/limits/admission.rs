@@ -21,6 +21,8 @@ pub const ADMISSION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub const ADMISSION_TURN: Duration = Duration::from_millis(250);
 /// The same while it refuses requests. In longer turns, more requests share each receive and send.
 pub const ADMISSION_TURN_WHEN_SHEDDING: Duration = Duration::from_millis(500);
+/// Shorter turns with few requests count as one.
+pub const ADMISSION_TURN_MIN: Duration = Duration::from_millis(20);
 /// A core whose sockets have had unread input, or deferred sends, for this long is behind with them.
 pub const ADMISSION_SOCKET_LAG_MAX: Duration = Duration::from_millis(500);
 /// Number of requests that may start in a turn, however long turns are.

@@ -12,7 +12,7 @@ use crate::gateway::HeldRequest;
 /// The event loop's side of admission control.
 #[derive(Default)]
 pub struct AdmissionDriver {
-    /// The core ran out of work after its previous turn.
+    /// The core has run out of work since admission control began a turn.
     pub has_slept: bool,
     /// A peer had missed a heartbeat at the last probe.
     pub has_silent_peer: bool,
@@ -21,11 +21,20 @@ pub struct AdmissionDriver {
 
 impl AdmissionDriver {
     /// Sets how many requests may start in this turn.
-    pub fn begin_turn(&self, handler: &ClientHandler, net: &Net<Bolt>, apis: &ClientApis) {
+    pub fn begin_turn(&mut self, handler: &ClientHandler, net: &Net<Bolt>, apis: &ClientApis) {
+        if apis
+            .gateway
+            .requests
+            .borrow()
+            .can_extend_turn(handler.engine.now().monotonic)
+        {
+            return;
+        }
         let (bolt, grpc) = (net.backlog(), apis.nacos.backlog());
         let input_lag = bolt.input_lag.max(grpc.input_lag).max(apis.http_lag());
         let conditions = TurnConditions {
-            has_slept: self.has_slept && input_lag <= limits::ADMISSION_SOCKET_LAG_MAX,
+            has_slept: std::mem::take(&mut self.has_slept)
+                && input_lag <= limits::ADMISSION_SOCKET_LAG_MAX,
             input_lag,
             has_deferred_sends: bolt.has_deferred_sends || grpc.has_deferred_sends,
             has_silent_peer: self.has_silent_peer,

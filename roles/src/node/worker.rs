@@ -189,7 +189,7 @@ impl Worker {
             if now.0.saturating_sub(due_at.0) > LATE_TURN_NANOS {
                 self.handler.stats.turns_late += 1;
             }
-            self.admission.has_slept = !has_worked;
+            self.admission.has_slept |= !has_worked;
             if has_worked {
                 due_at = now;
                 wakeup.yield_turn(now).await;
