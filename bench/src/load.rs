@@ -22,6 +22,7 @@ pub(crate) mod phases;
 mod plan;
 mod probe;
 mod ramp;
+mod ramp_pacer;
 pub(crate) mod result;
 mod schedule;
 pub(crate) mod tally;

@@ -7,8 +7,7 @@
 //! ```
 
 pub(super) mod display;
-pub(super) mod pacer;
-mod search;
+pub(super) mod search;
 pub(super) mod slices;
 pub(super) mod step;
 pub(super) mod summary;

@@ -1,3 +1,5 @@
+//! Tests of admission control, with models of a slow core and of a slow owner.
+
 use super::*;
 use crate::model::names::{ConnectId, CoreId};
 use crate::support::address_key::AddressKey;

@@ -311,11 +311,7 @@ impl ConnectionSide {
                 version,
                 outcome,
             } => {
-                if !context.is_local(home) {
-                    self.credits.refund(home, origin.credit.into());
-                }
-                // The check of a lease is not counted, and is answered only if it had to register.
-                self.progress.finished = self.progress.started.min(self.progress.finished + 1);
+                self.end_request(context, home, origin);
                 let response = match outcome {
                     Ok(change) => {
                         self.count_publisher(origin.connect_id, change);
@@ -367,6 +363,15 @@ impl ConnectionSide {
             }
             ToSocket::Credit(credit) => self.credits.refund(home, credit),
         }
+    }
+
+    #[inline]
+    fn end_request(&mut self, context: &SessionContext, home: CoreId, origin: RequestOrigin) {
+        if !context.is_local(home) {
+            self.credits.refund(home, origin.credit.into());
+        }
+        // The check of a lease is not counted, and is answered only if it had to register.
+        self.progress.finished = self.progress.started.min(self.progress.finished + 1);
     }
 
     fn on_publishers_dropped(&mut self, connect_id: ConnectId, publishers: usize) {

@@ -23,7 +23,7 @@ const OVERLOAD_STEPS: [(StepKind, f64); 4] = [
 ];
 
 /// Returns the steps to run next, without a pause between them. At the end of the ramp there are none.
-pub(super) fn next_steps(done: &[StepOutcome]) -> Vec<RampStep> {
+pub(in crate::load) fn next_steps(done: &[StepOutcome]) -> Vec<RampStep> {
     let one = |kind, rate| vec![RampStep { kind, rate }];
     let has_run = |kind| of_kind(done, kind).next().is_some();
     if has_run(StepKind::Recovery) {
@@ -51,16 +51,16 @@ pub(super) fn next_steps(done: &[StepOutcome]) -> Vec<RampStep> {
 }
 
 /// The step whose rate is the capacity. Those of the climb are too short to count.
-pub(super) fn highest_sustained(done: &[StepOutcome]) -> Option<&StepOutcome> {
+pub(in crate::load) fn highest_sustained(done: &[StepOutcome]) -> Option<&StepOutcome> {
     // Every step of the search lies between the bounds that the earlier ones have set.
     of_kind(done, StepKind::Search).rfind(|it| it.is_sustained())
 }
 
-pub(super) fn lowest_failed(done: &[StepOutcome]) -> Option<&StepOutcome> {
+pub(in crate::load) fn lowest_failed(done: &[StepOutcome]) -> Option<&StepOutcome> {
     of_kind(done, StepKind::Search).rfind(|it| !it.is_sustained())
 }
 
-pub(super) fn of_kind(
+pub(in crate::load) fn of_kind(
     done: &[StepOutcome],
     kind: StepKind,
 ) -> impl DoubleEndedIterator<Item = &StepOutcome> {

@@ -3,7 +3,7 @@
 use std::iter::Sum;
 use std::time::Duration;
 
-pub(super) const SLICE: Duration = Duration::from_millis(100);
+pub(in crate::load) const SLICE: Duration = Duration::from_millis(100);
 
 /// Counts of the operations that were due in a period.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,24 +26,24 @@ pub(in crate::load) struct SliceCounts {
 
 impl SliceCounts {
     /// Whether `count` is more than 1 % of the offered operations.
-    pub(super) fn is_significant(&self, count: u64) -> bool {
+    pub(in crate::load) fn is_significant(&self, count: u64) -> bool {
         count * 100 > self.offered
     }
 
-    pub(super) fn is_answered(&self) -> bool {
+    pub(in crate::load) fn is_answered(&self) -> bool {
         !self.is_significant(self.offered.saturating_sub(self.answered))
     }
 
     /// Those that the generator was too busy to start.
-    pub(super) fn dropped(&self) -> u64 {
+    pub(in crate::load) fn dropped(&self) -> u64 {
         self.offered.saturating_sub(self.sent + self.blocked)
     }
 
-    pub(super) fn mean_latency(&self) -> Option<Duration> {
+    pub(in crate::load) fn mean_latency(&self) -> Option<Duration> {
         (self.answered > 0).then(|| self.latency_sum.div_f64(self.answered as f64))
     }
 
-    pub(super) fn merge(&mut self, other: &Self) {
+    pub(in crate::load) fn merge(&mut self, other: &Self) {
         self.offered += other.offered;
         self.sent += other.sent;
         self.blocked += other.blocked;
@@ -76,7 +76,7 @@ impl Slices {
     }
 
     /// Adds the slices from `start` on to `sums`.
-    pub(super) fn add_to(&self, start: Duration, sums: &mut [SliceCounts]) {
+    pub(in crate::load) fn add_to(&self, start: Duration, sums: &mut [SliceCounts]) {
         for (sum, own) in sums.iter_mut().zip(self.0.iter().skip(index_of(start))) {
             sum.merge(own);
         }
@@ -91,11 +91,11 @@ impl Slices {
     }
 }
 
-pub(super) fn index_of(time: Duration) -> usize {
+pub(in crate::load) fn index_of(time: Duration) -> usize {
     time.as_millis() as usize / SLICE.as_millis() as usize
 }
 
 /// The start of the slice after the one that contains `time`.
-pub(super) fn next_start(time: Duration) -> Duration {
+pub(in crate::load) fn next_start(time: Duration) -> Duration {
     SLICE * (index_of(time) as u32 + 1)
 }

@@ -17,7 +17,7 @@ const GENERATOR_SATURATED_FROM: f64 = 0.9;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum StepKind {
+pub(in crate::load) enum StepKind {
     /// Doubles the rate, to find the order of magnitude.
     Climb,
     /// Narrows down the capacity.
@@ -33,15 +33,15 @@ pub(super) enum StepKind {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RampStep {
-    pub(super) kind: StepKind,
+pub(in crate::load) struct RampStep {
+    pub(in crate::load) kind: StepKind,
     /// Operations per second.
-    pub(super) rate: f64,
+    pub(in crate::load) rate: f64,
 }
 
 impl RampStep {
     /// Its length in a ramp of about `ramp_seconds`. Each third is a whole number of slices.
-    pub(super) fn length(self, ramp_seconds: f64) -> Duration {
+    pub(in crate::load) fn length(self, ramp_seconds: f64) -> Duration {
         let share = match self.kind {
             StepKind::Climb | StepKind::Settle => 1.0 / 60.0,
             StepKind::Search | StepKind::Rise => 0.05,
@@ -55,21 +55,21 @@ impl RampStep {
 
 #[derive(Debug)]
 pub(in crate::load) struct StepOutcome {
-    pub(super) step: RampStep,
+    pub(in crate::load) step: RampStep,
     /// Since the end of the setup.
-    pub(super) start: Duration,
-    pub(super) slices: Vec<SliceCounts>,
+    pub(in crate::load) start: Duration,
+    pub(in crate::load) slices: Vec<SliceCounts>,
     /// The share of the time in which the generator's busiest thread needed a CPU.
-    pub(super) generator_demand: f64,
-    pub(super) generator_cpu: Duration,
+    pub(in crate::load) generator_demand: f64,
+    pub(in crate::load) generator_cpu: Duration,
 }
 
 impl StepOutcome {
-    pub(super) fn length(&self) -> Duration {
+    pub(in crate::load) fn length(&self) -> Duration {
         SLICE * self.slices.len() as u32
     }
 
-    pub(super) fn total(&self) -> SliceCounts {
+    pub(in crate::load) fn total(&self) -> SliceCounts {
         self.slices.iter().sum()
     }
 
@@ -78,7 +78,7 @@ impl StepOutcome {
         &self.slices[self.slices.len() / 3..]
     }
 
-    pub(super) fn answered_per_second(&self) -> f64 {
+    pub(in crate::load) fn answered_per_second(&self) -> f64 {
         let slices = self.steady_slices();
         let arrived = slices.iter().sum::<SliceCounts>().arrived;
         arrived as f64 / (SLICE * slices.len() as u32).as_secs_f64()
@@ -86,7 +86,7 @@ impl StepOutcome {
 
     /// Whether the cluster could go on at this rate. Answers in time do not prove that, because a queue
     /// of 3 s hides a large excess for the length of a step. So the latency must also have stopped growing.
-    pub(super) fn is_sustained(&self) -> bool {
+    pub(in crate::load) fn is_sustained(&self) -> bool {
         let (middle, last) = self.steady_slices().split_at(self.slices.len() / 3);
         let [before, after] =
             [middle, last].map(|it| it.iter().sum::<SliceCounts>().mean_latency());
@@ -101,7 +101,7 @@ impl StepOutcome {
                 .is_none_or(|(before, after)| after <= before + rise_max)
     }
 
-    pub(super) fn is_generator_limited(&self) -> bool {
+    pub(in crate::load) fn is_generator_limited(&self) -> bool {
         let total = self.total();
         self.generator_demand >= GENERATOR_SATURATED_FROM || total.is_significant(total.dropped())
     }

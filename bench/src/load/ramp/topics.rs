@@ -43,7 +43,7 @@ impl RampTopics {
         (topics.count() > 0).then_some(topics)
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(in crate::load) fn count(&self) -> usize {
         match self {
             Self::Own(topics) => topics.len(),
             Self::All { range, .. } => range.len(),

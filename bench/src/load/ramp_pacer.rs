@@ -3,18 +3,18 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use super::search;
-use super::slices::{self, SliceCounts};
-use super::step::{RampStep, StepKind, StepOutcome};
-use super::topics::RampTopics;
+use super::context::{Run, lock};
+use super::link::TIMEOUT;
+use super::ramp::search;
+use super::ramp::slices::{self, SliceCounts};
+use super::ramp::step::{RampStep, StepKind, StepOutcome};
+use super::ramp::topics::RampTopics;
+use super::schedule::Operation;
+use super::worker::{Order, Workers};
+use super::workload::Protocol;
 use crate::harness::interrupt::sleep_until;
 use crate::harness::meter::Meter;
 use crate::harness::progress::StatusLine;
-use crate::load::context::{Run, lock};
-use crate::load::link::TIMEOUT;
-use crate::load::schedule::Operation;
-use crate::load::worker::{Order, Workers};
-use crate::load::workload::Protocol;
 use crate::report::format_number;
 
 /// At higher rates a client sends several requests at once, because a write costs more than a request.
@@ -22,7 +22,7 @@ const WRITES_PER_SECOND: f64 = 1_000.0;
 const REQUESTS_PER_WRITE_MAX: usize = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-pub(in crate::load) struct Pacer<'a> {
+pub(super) struct Pacer<'a> {
     run: &'a Run,
     workers: &'a Workers,
     status: &'a StatusLine,
@@ -33,7 +33,7 @@ pub(in crate::load) struct Pacer<'a> {
 }
 
 impl<'a> Pacer<'a> {
-    pub(in crate::load) fn new(run: &'a Run, workers: &'a Workers, status: &'a StatusLine) -> Self {
+    pub(super) fn new(run: &'a Run, workers: &'a Workers, status: &'a StatusLine) -> Self {
         let (mut clients, mut batch_max) = (Vec::new(), REQUESTS_PER_WRITE_MAX);
         for (client, role) in run.plan.clients.iter().enumerate() {
             if let Some(topics) = RampTopics::of(&run.plan, client) {
@@ -54,7 +54,7 @@ impl<'a> Pacer<'a> {
     }
 
     /// Appends the outcome of each step, so that an interrupted ramp keeps the finished ones.
-    pub(in crate::load) fn run(mut self, done: &mut Vec<StepOutcome>) -> io::Result<()> {
+    pub(super) fn run(mut self, done: &mut Vec<StepOutcome>) -> io::Result<()> {
         if self.clients.is_empty() {
             return Err(io::Error::other(
                 "no client has a provider for this operation; raise providers",
