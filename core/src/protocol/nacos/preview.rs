@@ -10,6 +10,7 @@ use super::payload::peek_type;
 const PERSISTENT: &[u8] = b"PersistentInstanceRequest";
 static DEREGISTRATION: LazyLock<Finder<'static>> =
     LazyLock::new(|| Finder::new(r#""deregisterInstance""#));
+static REQUEST_ID: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""requestId""#));
 
 /// An undecoded call.
 #[derive(Clone, Copy, Debug)]
@@ -36,5 +37,13 @@ impl<'a> CallPreview<'a> {
     /// Whether it looks like a deregistration. Metadata can imitate that, which only changes its place in a queue.
     pub fn is_deregistration(self) -> bool {
         self.call_type == CallType::Instance && DEREGISTRATION.find(self.message).is_some()
+    }
+
+    /// Whether it may have an id that its response must echo. Most SDKs send none, or an empty one.
+    pub fn may_have_request_id(self) -> bool {
+        REQUEST_ID.find_iter(self.message).any(|at| {
+            let value = &self.message[at + REQUEST_ID.needle().len()..];
+            !value.starts_with(br#":"""#)
+        })
     }
 }

@@ -44,6 +44,7 @@ pub struct HeldCall {
     /// Its HTTP/2 stream.
     pub(crate) number: u32,
     pub(crate) call_type: CallType,
+    pub(crate) may_have_request_id: bool,
     pub(crate) message: Bytes,
 }
 

@@ -10,13 +10,14 @@ use rollcall_core::limits;
 use rollcall_core::protocol::nacos::GrpcMessage;
 use rollcall_core::protocol::nacos::failure::{CallType, Failure};
 use rollcall_core::protocol::nacos::preview::CallPreview;
+use rollcall_core::protocol::nacos::request::NacosCall;
 
 use crate::gateway::{GrpcClient, HeldCall, HeldRequest};
 
 use super::Nacos;
 use super::setup::is_admitted;
 
-/// The encoded refusals, one for each form and type of call. They echo no request id, which SDKs do not need.
+/// The encoded refusals of calls without a request id, one for each form and type of call.
 #[derive(Default)]
 pub(super) struct OverloadResponses(RefCell<Vec<((Failure, CallType), GrpcMessage)>>);
 
@@ -59,6 +60,7 @@ impl Nacos {
             client: Rc::clone(client),
             number,
             call_type: preview.call_type,
+            may_have_request_id: preview.may_have_request_id(),
             message,
         };
         let now = self.gateway.requests.borrow().turn_began_at();
@@ -79,7 +81,12 @@ impl Nacos {
 
     pub(crate) fn shed_call(&self, call: &HeldCall) {
         let failure = answers::refused(call.client.sdk.get(), call.call_type, RefusalKind::Busy);
-        let response = self.overload_responses.get(failure, call.call_type);
+        let response = if call.may_have_request_id {
+            let (_, request_id) = NacosCall::identify(&call.message);
+            failure.encode(call.call_type, &request_id, OVERLOADED)
+        } else {
+            self.overload_responses.get(failure, call.call_type)
+        };
         self.gateway.count_shed(Protocol::NacosGrpc);
         call.client.outbox.respond(call.number, response);
     }
