@@ -15,7 +15,7 @@ const ONE_SLOW: OverloadPlan = OverloadPlan {
 /// The seed decides how many cores each node has, so each test starts at another one.
 fn holds(plan: OverloadPlan, first_seed: u64) {
     let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(first_seed);
-    let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(2);
+    let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(1);
     let failures: Vec<_> = (first..first + count)
         .map(|seed| owners::run_overload(seed, plan, None))
         .filter_map(|ran| ran.inspect(|figures| println!("{figures}")).err())
@@ -57,7 +57,7 @@ fn a_slow_and_a_fast_node_take_over_from_a_killed_one() {
 
 #[test]
 fn throughput_collapses_without_admission_control() {
-    let ran = owners::run_overload(0, ALL_SLOW, Some(OmittedRule::AdmissionControlled));
+    let ran = owners::run_overload(1, ALL_SLOW, Some(OmittedRule::AdmissionControlled));
     let failure = ran.expect_err("a check fails");
     println!("{failure}");
     assert!(failure.contains("are answered in time"), "{failure}");

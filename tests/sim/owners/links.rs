@@ -123,6 +123,12 @@ impl ClusterLinks {
         self.get(from, core, to).connection.as_deref_mut()
     }
 
+    /// The number of nodes to which a core should have a link.
+    pub(super) fn peer_count(&self, node: usize, core: CoreId) -> usize {
+        let links = self.all[node][core.index()].iter();
+        links.filter(|it| it.target.is_some()).count()
+    }
+
     fn get(&mut self, from: usize, core: CoreId, to: usize) -> &mut ClusterLink {
         &mut self.all[from][core.index()][to]
     }

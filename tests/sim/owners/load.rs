@@ -23,8 +23,9 @@ const INSTANCES: usize = 6 * CLIENTS;
 const SERVICES: usize = 251;
 const TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// How often a change is sent. The last change of an instance is sent until it succeeds.
-const TRIES: u32 = 3;
+/// How often a change is sent even if a newer one has followed. The last change of an instance is sent until
+/// it succeeds. Each try keeps the load high for up to 3.5 s after the offered rate has fallen.
+const TRIES: u32 = 2;
 const DEREGISTRATIONS_PER_MILLE: u64 = 20;
 
 /// What has happened to requests.

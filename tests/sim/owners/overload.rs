@@ -132,15 +132,21 @@ impl OverloadRun {
             // Each survivor gets a half of the load instead of a third.
             capacity = capacity * 2 / 3;
         }
-        self.offer(offered, HALF_OVERLOAD_SECONDS - SAMPLE_SECONDS)?;
-        let tally = self.offer(offered, HALF_OVERLOAD_SECONDS)?;
-        let rate = tally.in_time / HALF_OVERLOAD_SECONDS;
-        self.require(
-            2 * rate >= capacity,
-            &format!("only {rate}/s are answered in time, of a capacity of {capacity}/s"),
-        )?;
-        self.require(tally.shed > 0, "the load does not overload any node")?;
+        let early_seconds = HALF_OVERLOAD_SECONDS - SAMPLE_SECONDS;
+        let early = self.offer(offered, early_seconds)?;
+        // A failover may take all of that time.
+        if !self.plan.kills_a_node {
+            self.require_half(early.in_time / early_seconds, capacity)?;
+        }
+        let late = self.offer(offered, HALF_OVERLOAD_SECONDS)?;
+        self.require_half(late.in_time / HALF_OVERLOAD_SECONDS, capacity)?;
+        self.require(late.shed > 0, "the load does not overload any node")?;
         Ok(capacity)
+    }
+
+    fn require_half(&mut self, rate: u64, capacity: u64) -> Result<(), String> {
+        let failure = format!("only {rate}/s are answered in time, of a capacity of {capacity}/s");
+        self.require(2 * rate >= capacity, &failure)
     }
 
     /// Ends the load, brings a killed node back, and checks that everything converges.

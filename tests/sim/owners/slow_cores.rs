@@ -3,6 +3,7 @@
 //! A turn lasts in proportion to its work. Its output leaves when it ends, and until then the core reads
 //! nothing, answers no probe and sends no link heartbeat. In other worlds a turn takes no time.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rollcall_core::admission::{
@@ -61,11 +62,11 @@ impl SlowCore {
     }
 
     /// Returns the signs of overload since the last probe.
-    pub(super) fn on_probed(&mut self, links: &[PeerSilence]) -> LoadSigns {
-        self.has_silent_peer = links.iter().any(|link| {
-            let mut of_peer = links.iter().filter(|it| it.node == link.node);
-            of_peer.all(|it| it.silent_for > limits::ADMISSION_PEER_SILENCE)
-        });
+    pub(super) fn on_probed(&mut self, links: &[PeerSilence], peers: usize) -> LoadSigns {
+        let active = links
+            .iter()
+            .filter(|it| it.silent_for <= limits::ADMISSION_PEER_SILENCE);
+        self.has_silent_peer = BTreeSet::from_iter(active.map(|it| it.node)).len() < peers;
         LoadSigns {
             is_slow: !std::mem::take(&mut self.has_idled) && self.busy_since.is_some(),
             ..self.meter.sample(self.admission.counts(), self.input_lag)

@@ -110,10 +110,10 @@ impl SimWorker {
     }
 
     /// Passes the state of the links on, and returns the signs of overload since the last probe.
-    fn sample_load(&mut self, now: Now, links: &[PeerSilence]) -> LoadSigns {
+    fn sample_load(&mut self, now: Now, links: &[PeerSilence], peers: usize) -> LoadSigns {
         let (mut signs, mut input_lag) = (LoadSigns::default(), Duration::ZERO);
         if let Some(slow) = &mut self.slow {
-            (signs, input_lag) = (slow.on_probed(links), slow.input_lag);
+            (signs, input_lag) = (slow.on_probed(links, peers), slow.input_lag);
         }
         if let Some(gateway) = &mut self.gateway {
             signs.delays_heartbeats = gateway.on_probed(now, links, input_lag);
@@ -284,7 +284,11 @@ impl ClusterWorld {
     pub(super) fn answer_probe(&mut self, node: usize, core: CoreId) {
         let links = self.silences(node, core);
         let now = self.now_at(node);
-        let signs = self.process_mut(node).worker(core).sample_load(now, &links);
+        let peers = self.links.peer_count(node, core);
+        let signs = self
+            .process_mut(node)
+            .worker(core)
+            .sample_load(now, &links, peers);
         if signs.is_any() {
             self.notify(node, now.monotonic, Event::CoreLoad(signs));
         }

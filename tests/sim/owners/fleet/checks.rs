@@ -130,10 +130,12 @@ impl ClusterWorld {
         }
     }
 
-    /// Load must not make a client register again, because that is more load.
+    /// Load must not make a client register again, because that is more load. The loss or the return of a
+    /// node does, because a home may have missed a change.
     pub(super) fn check_lease_is_known(&mut self, call: OpenCall, result: &CallResult) {
         let provider = &self.fleet.apps[call.app].provider;
         if self.load.has_clients()
+            && self.crashes == 0
             && call.kind == CallKind::Heartbeat
             && provider.is_wanted()
             && matches!(result, Ok(Reply::Lease(LeaseReply::Unknown)))
