@@ -200,6 +200,7 @@ impl<T> AdmissionControl<T> {
             for class in WorkClass::ALL {
                 let cutoff = match class {
                     WorkClass::Handshake => self.now - limits::ADMISSION_HANDSHAKE_WAIT_MAX,
+                    _ if self.is_shedding() => self.now - limits::ADMISSION_DEADLINE_WHEN_SHEDDING,
                     _ => self.now - limits::ADMISSION_WAIT_MAX,
                 };
                 let refused = self.waiting[class.index()].expire(cutoff, out);

@@ -4,10 +4,13 @@ use std::time::Duration;
 
 /// A request that has not started after this long is refused, so that its client still gets the response.
 pub const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The same while a core refuses requests. Its turns are long then, and reading a request, noticing its
+/// deadline and sending the refusal take one each.
+pub const ADMISSION_DEADLINE_WHEN_SHEDDING: Duration = Duration::from_millis(1_250);
 /// While a core refuses requests, it starts none that has waited longer than this. A newer one has the
 /// better chance to be answered in time.
 pub const ADMISSION_WAIT_MAX_WHEN_SHEDDING: Duration = Duration::from_millis(750);
-/// That shorter wait applies for this long after a refusal.
+/// Those shorter waits apply for this long after a refusal.
 pub const ADMISSION_SHEDDING_PERIOD: Duration = Duration::from_secs(1);
 /// A TLS handshake that has waited this long goes behind newer ones. Its client needs the rest of its
 /// timeout for several round trips.
