@@ -52,6 +52,8 @@ pub(super) const SERVICES: &[&str] = &[
 ];
 /// A protected service without subscribers.
 pub(super) const SCRATCH_SERVICE: &str = "shop-scratch";
+/// The group of the many services of a load. The gateway would take a whole CPU to refresh their routes.
+pub(crate) const LOAD_GROUP: &str = "LOAD";
 /// A service that no key may publish.
 pub(crate) const FORBIDDEN_SERVICE: &str = "forbidden";
 /// The config entry, or persistent data, that every application listens to. Its content is the number of the round.

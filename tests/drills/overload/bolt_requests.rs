@@ -9,7 +9,7 @@ use rollcall_tests::messages::{self, RegisterResult};
 use rollcall_tests::raw::acknowledgement;
 
 use super::connection::{FloodConnection, FloodProtocol, FloodResponse};
-use crate::fleet::catalog::OPEN_SERVICES;
+use crate::fleet::catalog::{LOAD_GROUP, OPEN_SERVICES};
 
 /// Marks the place of the version in an encoded request.
 const VERSION_PLACEHOLDER: i64 = 0x1122_3344_5566_7788;
@@ -45,7 +45,11 @@ fn request(client: usize, step: usize) -> (Frame, usize) {
         let value = format!("127.4.0.1:{}?step={step}", client + 1);
         (
             "PublisherRegister",
-            registration(&service).publish(Some(&[value.into()])),
+            Registration {
+                group: LOAD_GROUP.into(),
+                ..registration(&service)
+            }
+            .publish(Some(&[value.into()])),
         )
     };
     let content = message.encode();

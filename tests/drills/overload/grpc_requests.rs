@@ -11,7 +11,7 @@ use rollcall_tests::grpc::{
 use serde_json::json;
 
 use super::connection::{FloodConnection, FloodProtocol, FloodResponse};
-use crate::fleet::catalog::{self, OPEN_SERVICES};
+use crate::fleet::catalog::{self, LOAD_GROUP, OPEN_SERVICES};
 
 const CYCLE_CALLS: usize = 64;
 const INSTANCES: usize = 4;
@@ -110,7 +110,7 @@ fn call(client: usize, step: usize) -> Vec<u8> {
             let instance = json!({"ip": "127.4.0.1", "port": client + 1, "metadata": metadata});
             (
                 "InstanceRequest",
-                json!({"serviceName": service, "type": change, "instance": instance}),
+                json!({"serviceName": service, "groupName": LOAD_GROUP, "type": change, "instance": instance}),
             )
         }
     };

@@ -13,6 +13,7 @@ use rollcall_tests::{ClientKind, Registration, Rollcall, config};
 use serde_json::{Value as Json, json};
 
 use crate::fleet::application::Application;
+use crate::fleet::catalog::LOAD_GROUP;
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(500);
 /// The newest writes may not have reached the node that is read.
@@ -66,7 +67,12 @@ impl Writers {
             });
             let mut client = node.client();
             let bolt = writers.spawn(WriteKind::BoltRegistration, index, move |name| {
-                let request = Registration::new(name, name).publish(Some(&["127.3.0.2:80".into()]));
+                let (group, service) = name.split_once("@@").expect("a grouped name");
+                let registration = Registration {
+                    group: group.into(),
+                    ..Registration::new(service, service)
+                };
+                let request = registration.publish(Some(&["127.3.0.2:80".into()]));
                 Some(client.register(&request).success)
             });
             writers.threads.extend([configs, grpc, bolt]);
@@ -89,7 +95,11 @@ impl Writers {
                 if log.strong_count() == 0 {
                     return;
                 }
-                let (name, started_at) = (format!("{kind:?}-n{node}-{number}"), Instant::now());
+                let name = match kind {
+                    WriteKind::ConfigWrite => format!("{kind:?}-n{node}-{number}"),
+                    _ => format!("{LOAD_GROUP}@@{kind:?}-n{node}-{number}"),
+                };
+                let started_at = Instant::now();
                 let (Some(is_acknowledged), Some(log)) = (write(&name), log.upgrade()) else {
                     return;
                 };
