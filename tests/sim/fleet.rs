@@ -221,3 +221,8 @@ fn a_lost_claim_from_a_fast_clock_does_not_hide_its_replacement() {
 fn bolt_clients_get_the_time_to_notice_a_silent_node() {
     holds(4, |_| true, owners::run_silent_loss);
 }
+
+#[test]
+fn python_registers_again_after_leaving_a_wiped_cluster() {
+    seeds_hold(&[7_400_678]);
+}

@@ -30,6 +30,12 @@ pub(super) struct PythonState {
 
 impl ClusterWorld {
     pub(super) fn run_python(&mut self, app: usize) {
+        // A cluster that replaces a wiped one never had the instance, so no grace period bridges the redo.
+        let node = self.fleet.apps[app].grpc.python.node;
+        let process = node.and_then(|it| self.processes[it].as_ref());
+        if process.is_some_and(|it| it.cluster != self.meta.cluster) {
+            self.excuse(app);
+        }
         let (now, one) = (self.now.monotonic, &mut self.fleet.apps[app]);
         if one.grpc.is_complete(one.provider.revision) {
             one.grpc.python.complete_at = now;
