@@ -1,8 +1,9 @@
 //! Runs a core's admission control in each turn, and hands the requests that have waited back to their
 //! front ends.
 
-use rollcall_core::admission::{AdmissionDecision, TurnConditions};
+use rollcall_core::admission::{AdmissionControl, AdmissionDecision, TurnConditions};
 use rollcall_core::limits;
+use rollcall_core::machine::Instant;
 use rollcall_io::net::Net;
 
 use crate::apis::ClientApis;
@@ -31,12 +32,21 @@ impl AdmissionDriver {
             return;
         }
         let (bolt, grpc) = (net.backlog(), apis.nacos.backlog());
+        let has_deferred_sends = bolt.has_deferred_sends || grpc.has_deferred_sends;
+        if has_deferred_sends
+            && awaits_sends(
+                &apis.gateway.requests.borrow(),
+                handler.engine.now().monotonic,
+            )
+        {
+            return;
+        }
         let input_lag = bolt.input_lag.max(grpc.input_lag).max(apis.http_lag());
         let conditions = TurnConditions {
             has_slept: std::mem::take(&mut self.has_slept)
                 && input_lag <= limits::ADMISSION_SOCKET_LAG_MAX,
             input_lag,
-            has_deferred_sends: bolt.has_deferred_sends || grpc.has_deferred_sends,
+            has_deferred_sends,
             has_silent_peer: self.has_silent_peer,
             registrations: handler.engine.peek_session().registration_progress(),
             stored_writes: apis.gateway.control.write_progress(),
@@ -84,4 +94,13 @@ impl AdmissionDriver {
         }
         has_decided
     }
+}
+
+/// Whether the turns that send long responses count as part of the turn that started their requests. A core
+/// that sheds load would otherwise take those requests for cheap, and start more than it can send in time.
+fn awaits_sends(control: &AdmissionControl<HeldRequest>, now: Instant) -> bool {
+    let began_at = control.turn_began_at();
+    let is_recent = |at| began_at.since(at) < limits::ADMISSION_SHEDDING_PERIOD;
+    control.counts().refused_at.is_some_and(is_recent)
+        && now.since(began_at) < limits::ADMISSION_WAIT_MAX_WHEN_SHEDDING
 }
