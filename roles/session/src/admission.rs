@@ -17,6 +17,8 @@ pub struct AdmissionDriver {
     pub has_slept: bool,
     /// A peer had missed a heartbeat at the last probe.
     pub has_silent_peer: bool,
+    /// A node is starved of CPU. A silent peer may then be merely busy, and more work would make it busier.
+    pub has_slow_node: bool,
     decisions: Vec<AdmissionDecision<HeldRequest>>,
 }
 
@@ -47,7 +49,7 @@ impl AdmissionDriver {
                 && input_lag <= limits::ADMISSION_SOCKET_LAG_MAX,
             input_lag,
             has_deferred_sends,
-            has_silent_peer: self.has_silent_peer,
+            has_silent_peer: self.has_silent_peer && !self.has_slow_node,
             registrations: handler.engine.peek_session().registration_progress(),
             stored_writes: apis.gateway.control.write_progress(),
         };

@@ -152,6 +152,7 @@ impl Worker {
 
     /// Takes the signs of overload of all nodes.
     pub(super) fn on_cluster_load(&mut self, load: LoadSigns) {
+        self.admission.has_slow_node = load.is_slow;
         self.handler.engine.set_cluster_load(load);
         let gateway = &self.frontends.apis.gateway;
         gateway.on_lease_event(LeaseEvent::ClusterLoad(load));
