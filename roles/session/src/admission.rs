@@ -43,7 +43,8 @@ impl AdmissionDriver {
         {
             return;
         }
-        let input_lag = bolt.input_lag.max(grpc.input_lag).max(apis.http_lag());
+        // Unread HTTP requests do not count. Refusing one costs as much as serving it, and the newest are read first.
+        let input_lag = bolt.input_lag.max(grpc.input_lag);
         let conditions = TurnConditions {
             has_slept: std::mem::take(&mut self.has_slept)
                 && input_lag <= limits::ADMISSION_SOCKET_LAG_MAX,
