@@ -49,6 +49,7 @@ pub(super) struct SlowCore {
     /// Whether the core has run out of work since the last probe.
     has_idled: bool,
     has_silent_peer: bool,
+    pub(super) has_slow_node: bool,
     meter: CoreLoadMeter,
     /// The requests that the current turn refuses.
     refused: Vec<CoreInput>,
@@ -120,6 +121,7 @@ impl ClusterWorld {
                 input_lag: Duration::ZERO,
                 has_idled: true,
                 has_silent_peer: false,
+                has_slow_node: false,
                 meter: CoreLoadMeter::default(),
                 refused: Vec::new(),
             }));
@@ -144,7 +146,7 @@ impl ClusterWorld {
         };
         let conditions = TurnConditions {
             has_slept: slow.free_at <= previous_tick && !slow.is_due(previous_tick),
-            has_silent_peer: slow.has_silent_peer,
+            has_silent_peer: slow.has_silent_peer && !slow.has_slow_node,
             registrations: worker.engine.peek_session().registration_progress(),
             ..TurnConditions::default()
         };

@@ -276,7 +276,12 @@ impl ClusterWorld {
             }
             CoreInput::SavedTable(table) => engine.install_saved_table(&table),
             CoreInput::Unreachable(nodes) => engine.set_unreachable(&nodes),
-            CoreInput::Load(signs) => engine.set_cluster_load(signs),
+            CoreInput::Load(signs) => {
+                engine.set_cluster_load(signs);
+                if let Some(slow) = &mut self.process_mut(node).worker(core).slow {
+                    slow.has_slow_node = signs.is_slow;
+                }
+            }
             CoreInput::MoveClients(window) => self.move_clients(node, core, window),
         }
     }
