@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::vec;
 
 use rollcall_base::runtime::messages::{ClusterTopology, MeshMessage, ToControl};
 use rollcall_core::admission::WorkClass;
@@ -16,12 +17,14 @@ use rollcall_core::gateway::leases::LeaseEvent;
 use rollcall_core::limits;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
 use rollcall_core::support::budget::MemoryCharge;
-use rollcall_io::clock::CoreClock;
+use rollcall_io::clock::{Clock, CoreClock};
 use rollcall_io::executor::{WakeHandle, Wakeup};
 use rollcall_io::links::{LinkEndpoint, PeerArrival, PeerMessenger};
 use rollcall_io::mesh::MeshAddress;
 
 use super::{Worker, core_address};
+
+const ARRIVALS_PER_CLOCK_READ: usize = 32;
 
 /// A core's links to other nodes.
 pub(crate) struct CoreLinks {
@@ -31,6 +34,8 @@ pub(crate) struct CoreLinks {
     charge: MemoryCharge,
     /// Started with the first slot table, because earlier messages could not be handled.
     pub(super) channels: Option<PeerMessenger>,
+    /// The messages that an earlier turn had no time for. No others are taken before them.
+    unhandled: Option<vec::IntoIter<PeerArrival>>,
     /// The session nodes, which can be the homes of leases.
     pub(super) sessions: Vec<HomeCandidate>,
     /// The nodes that this node cannot reach while it is isolated.
@@ -49,13 +54,21 @@ impl CoreLinks {
             wake_handle,
             charge,
             channels: None,
+            unhandled: None,
             sessions: Vec::new(),
             unreachable: Vec::new(),
         }
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.channels.as_ref().is_none_or(PeerMessenger::is_quiet)
+        self.unhandled.is_none() && self.channels.as_ref().is_none_or(PeerMessenger::is_quiet)
+    }
+
+    fn take_arrivals(&mut self) -> vec::IntoIter<PeerArrival> {
+        self.unhandled.take().unwrap_or_else(|| {
+            let arrivals = self.channels.as_mut().map(PeerMessenger::take);
+            arrivals.unwrap_or_default().into_iter()
+        })
     }
 }
 
@@ -182,18 +195,33 @@ impl Worker {
 
     /// Handles the messages of other nodes, unless the channels to other cores are full.
     pub(super) fn poll_peers(&mut self) -> bool {
-        let channels = self
-            .transport
-            .links
-            .as_mut()
-            .and_then(|it| it.channels.as_mut());
-        let Some(channels) = channels.filter(|it| !it.is_quiet()) else {
+        let links = self.transport.links.as_mut();
+        let Some(links) = links.filter(|it| !it.is_idle()) else {
             return false;
         };
         if !self.transport.mesh.has_room() {
             return false;
         }
-        for arrival in channels.take() {
+        let mut arrivals = links.take_arrivals();
+        // A slow node can get seconds of work from fast peers at once, and must not fall silent over it.
+        let ends_at = (arrivals.len() > ARRIVALS_PER_CLOCK_READ)
+            .then(|| Clock::monotonic() + limits::ADMISSION_TURN);
+        loop {
+            self.handle_arrivals(arrivals.by_ref().take(ARRIVALS_PER_CLOCK_READ));
+            if arrivals.as_slice().is_empty() {
+                return true;
+            }
+            if let Some(links) = &mut self.transport.links
+                && ends_at.is_some_and(|at| at <= Clock::monotonic())
+            {
+                links.unhandled = Some(arrivals);
+                return true;
+            }
+        }
+    }
+
+    fn handle_arrivals(&mut self, arrivals: impl Iterator<Item = PeerArrival>) {
+        for arrival in arrivals {
             match arrival {
                 // An outgoing link carries only this core's messages.
                 PeerArrival::Linked(node, protocol) => {
@@ -228,7 +256,6 @@ impl Worker {
                 }
             }
         }
-        true
     }
 
     /// Sends the owners' reports to the control executor, and the peer messages over the links.
