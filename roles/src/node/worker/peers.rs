@@ -171,15 +171,28 @@ impl Worker {
         gateway.on_lease_event(LeaseEvent::ClusterLoad(load));
     }
 
-    /// Follows a long turn with one that reads no client. Links are written only between turns, so the
+    /// Follows a long turn with turns that read no client. Links are written only between turns, so the
     /// replies to peers would otherwise wait for the new work of the next turn, at each hop of a registration.
+    /// A takeover advances by one slice in each turn, so these turns get as much time as the long one took.
     pub(super) async fn serve_peers_after_long_turn(&mut self, wakeup: &mut Wakeup) {
         let now = CoreClock::monotonic();
-        if now.since(self.now().monotonic) < limits::PEER_TURN_AFTER {
+        let length = now.since(self.now().monotonic);
+        if length < limits::PEER_TURN_AFTER {
             return;
         }
         // The readers that the runtime woke during the last yield are queued behind this task.
         wakeup.yield_turn(now).await;
+        loop {
+            let has_backlog = self.peer_turn();
+            wakeup.yield_turn(self.now().monotonic).await;
+            if !has_backlog || CoreClock::monotonic().since(now) >= length {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether work is left for another turn.
+    fn peer_turn(&mut self) -> bool {
         self.tick();
         self.poll_disk();
         self.poll_peers();
@@ -190,7 +203,17 @@ impl Worker {
         self.run_engine();
         self.dispatch_output();
         self.flush(false);
-        wakeup.yield_turn(now).await;
+        let has_messages = self
+            .transport
+            .links
+            .as_ref()
+            .is_some_and(|it| it.unhandled.is_some());
+        has_messages
+            || self
+                .handler
+                .engine
+                .next_timeout()
+                .is_some_and(|at| at <= self.now().monotonic)
     }
 
     /// Handles the messages of other nodes, unless the channels to other cores are full.
