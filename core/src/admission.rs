@@ -201,7 +201,7 @@ impl<T> AdmissionControl<T> {
                 let cutoff = match class {
                     WorkClass::Handshake => self.now - limits::ADMISSION_HANDSHAKE_WAIT_MAX,
                     _ if self.is_shedding() => self.now - limits::ADMISSION_DEADLINE_WHEN_SHEDDING,
-                    _ => self.now - limits::ADMISSION_WAIT_MAX,
+                    _ => self.now - limits::ADMISSION_DEADLINE,
                 };
                 let refused = self.waiting[class.index()].expire(cutoff, out);
                 self.on_refused(class, refused);

@@ -260,8 +260,8 @@ fn a_request_whose_client_would_not_retry_outlasts_its_deadline() {
         Ok(())
     );
 
-    assert_eq!(release(&mut control, at(1_900), unconfirmed(1_000)), []);
-    assert_eq!(control.next_timeout(), Some(at(2_000)));
+    assert_eq!(release(&mut control, at(1_700), unconfirmed(1_000)), []);
+    assert_eq!(control.next_timeout(), Some(at(1_800)));
     assert_eq!(
         release(&mut control, at(2_100), unconfirmed(1_000)),
         [Refuse("java")]

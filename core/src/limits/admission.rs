@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-/// A request that has not started after this long is refused, so that its client still gets the response.
+/// A request that has waited this long is unlikely to be answered in time.
 pub const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(2);
+/// A request that has not started after this long is refused. That leaves time for the first refusals of an
+/// overload, which come all at once.
+pub const ADMISSION_DEADLINE: Duration = Duration::from_millis(1_750);
 /// The same while a core refuses requests. Its turns are long then, and reading a request, noticing its
 /// deadline and sending the refusal take one each.
 pub const ADMISSION_DEADLINE_WHEN_SHEDDING: Duration = Duration::from_millis(1_250);
