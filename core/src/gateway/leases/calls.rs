@@ -23,7 +23,7 @@ pub(super) struct ForwardedWrite {
 }
 
 impl ForwardedWrite {
-    /// Whether its client may have given up, so that it must not be carried out anew.
+    /// Whether its client may have given up, so that it must not be carried out again.
     pub(super) fn is_old(&self, now: Instant) -> bool {
         self.is_extended && now.since(self.sent_at) > limits::LEASE_FALLBACK_AGE_MAX
     }
