@@ -70,6 +70,12 @@ pub fn may_shed(sdk: Sdk, call: CallType) -> bool {
     }
 }
 
+/// Whether a config query after a notification shows that the client's listener gets the change. Go and
+/// Python can forget a notification, and the query may be the application's own. Only their next listen shows it.
+pub fn query_confirms_notification(sdk: Sdk) -> bool {
+    !matches!(sdk, Sdk::Go(_) | Sdk::Python)
+}
+
 /// The answer to a call that cannot be decoded. No retry can cure that.
 pub fn undecodable(sdk: Sdk, error: &NacosRequestError) -> Failure {
     Failure {

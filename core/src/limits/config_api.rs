@@ -49,6 +49,9 @@ pub const CONFIG_NOTIFY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest time between such attempts. The Go SDK never acknowledges a notification for a
 /// listener that it has canceled.
 pub const CONFIG_NOTIFY_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+/// An acknowledged notification is repeated at most this often while its client lacks the content. That
+/// spans the 5 minutes after which SDKs compare all their entries.
+pub const CONFIG_NOTIFY_REPEATS_MAX: u32 = 9;
 /// A long poll ends this long before the timeout that its client states, as in Nacos.
 pub const CONFIG_POLL_MARGIN: Duration = Duration::from_millis(500);
 /// The shortest wait of a long poll, as in Nacos.

@@ -171,7 +171,7 @@ pub(super) fn md5_of<'a>(store: &'a ConfigStore, key: &ConfigKey) -> &'a str {
     store.get(key).map_or("", |entry| normalized(entry.md5()))
 }
 
-fn normalized(md5: &str) -> &str {
+pub(super) fn normalized(md5: &str) -> &str {
     if md5 == EMPTY_MD5 { "" } else { md5 }
 }
 

@@ -4,9 +4,13 @@
 //! A notification names an entry and carries no content. Each listen has at most one in flight, and
 //! changes during that time are merged into the next, so a slow client needs no queue.
 //!
+//! An SDK can acknowledge a notification and then forget it. So it is repeated a few times, until the
+//! client has shown that it has the content.
+//!
 //! ```text
-//! idle ── change ──► due ── next_notification ──► sent ── acknowledged ──► idle, or due if changed again
-//!                     ▲────────────── timeout ──────┘
+//! idle ── change ──► due ── next_notification ──► sent ──► acknowledged ── has the content ──► idle
+//!                     ▲────────────── timeout ──────┘            │
+//!                     ▲────────────── timeout or change ─────────┘
 //! ```
 
 use std::collections::btree_map::Entry;
@@ -23,7 +27,7 @@ use crate::model::listeners::{ListenerList, ListenerRow, ListenerState};
 use crate::model::names::{ConnectId, Name};
 use crate::protocol::nacos::config::ConfigName;
 
-use super::listen::{ListenKey, ListenRequest, Spelling, md5_of, too_many_for_client};
+use super::listen::{ListenKey, ListenRequest, Spelling, md5_of, normalized, too_many_for_client};
 
 /// A client that listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,7 +45,7 @@ pub struct Notification {
     pub number: u64,
     /// The entry.
     pub key: ListenKey,
-    /// Whether the client has failed to acknowledge this notification before.
+    /// Whether the client was sent this notification before.
     pub is_retry: bool,
 }
 
@@ -78,6 +82,9 @@ struct SentNotification {
     sent_at: Instant,
     /// How often it was sent again since the last change.
     retries: u32,
+    is_acknowledged: bool,
+    /// The client has read the content that it announces.
+    is_read: bool,
 }
 
 #[derive(Debug, Default)]
@@ -118,11 +125,11 @@ impl Listener {
             return false;
         };
         match listen.sent.and_then(|number| self.sent.get_mut(&number)) {
-            Some(sent) => {
+            Some(sent) if !sent.is_acknowledged => {
                 sent.retries = 0;
                 false
             }
-            None => self.due.insert(key),
+            _ => self.due.insert(key),
         }
     }
 }
@@ -171,10 +178,12 @@ impl ConfigListeners {
             };
             let listener = self.listeners.get(&id)?;
             let (listen, peer) = (listener.listens.get(&key)?, listener.peer?);
+            let sent = listen.sent.and_then(|number| listener.sent.get(&number));
+            let is_in_flight = sent.is_some_and(|it| !it.is_acknowledged);
             let mut row = ListenerRow {
                 address: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
                 is_long_poll: matches!(id, ListenerId::Poll(_)),
-                state: match listen.sent.is_some() || listener.due.contains(&key) {
+                state: match is_in_flight || listener.due.contains(&key) {
                     _ if !listen.is_allowed => ListenerState::Denied,
                     true => ListenerState::Pending,
                     false => ListenerState::Notified,
@@ -386,17 +395,40 @@ impl ConfigListeners {
         let Some(listener) = self.listeners.get_mut(&id) else {
             return;
         };
-        let Some(key) = listener.sent.get(&number).map(|it| it.key.clone()) else {
+        let Some(sent) = listener.sent.get_mut(&number) else {
             return;
         };
+        let key = sent.key.clone();
+        let is_latest = self.topics.get(&key.key).map(|it| it.number_for(&key)) == Some(number);
+        if is_latest && !sent.is_read && sent.retries < limits::CONFIG_NOTIFY_REPEATS_MAX {
+            sent.is_acknowledged = true;
+            listener.due.remove(&key);
+            return;
+        }
         listener.settle(&key);
-        let latest = self.topics.get(&key.key).map(|it| it.number_for(&key));
-        if latest != Some(number) && listener.on_change(key) {
+        if !is_latest && listener.on_change(key) {
             self.ready.insert(id);
         }
     }
 
-    /// Makes the notifications due again that were not acknowledged in time.
+    /// Records that a client has read an entry. `md5` is empty if the entry is missing.
+    pub fn on_read(&mut self, id: ListenerId, name: &ConfigName, md5: &str, store: &ConfigStore) {
+        if let Some(listener) = self.listeners.get_mut(&id).filter(|it| !it.sent.is_empty())
+            && let Ok(key) = ListenKey::of(store, name)
+            && let Some(topic) = self
+                .topics
+                .get(&key.key)
+                .filter(|it| *it.md5 == *normalized(md5))
+            && let Some(sent) = listener.sent.get_mut(&topic.number_for(&key))
+        {
+            sent.is_read = true;
+            if sent.is_acknowledged {
+                listener.settle(&key);
+            }
+        }
+    }
+
+    /// Makes the notifications due again that their clients have not acted on in time.
     pub fn handle_timeout(&mut self, now: Instant) {
         for (&id, listener) in &mut self.listeners {
             for sent in listener.sent.values() {
@@ -433,6 +465,8 @@ impl ConfigListeners {
             key: key.clone(),
             sent_at: now,
             retries,
+            is_acknowledged: false,
+            is_read: false,
         };
         listener.sent.insert(number, sent);
         Some(Notification {

@@ -72,6 +72,21 @@ impl World {
         sent
     }
 
+    fn read(&mut self, name: &ConfigName) {
+        let md5 = self.md5(name);
+        self.table.on_read(CLIENT, name, &md5, self.state.configs());
+    }
+
+    /// Acknowledges the notifications that are due after `time`, and returns their number.
+    fn acknowledge_after(&mut self, time: Duration) -> usize {
+        self.pass(time);
+        let sent = self.deliver();
+        for (id, notification) in &sent {
+            self.table.on_acknowledged(*id, notification.number);
+        }
+        sent.len()
+    }
+
     fn deliver_names(&mut self) -> Vec<ConfigName> {
         self.deliver().iter().map(|(_, it)| it.key.name()).collect()
     }
@@ -99,6 +114,7 @@ fn a_change_is_reported_in_each_spelling_and_only_if_the_content_differs() {
     assert_eq!(world.listen(CLIENT, &listened), Ok(names));
     for (id, notification) in sent {
         world.table.on_acknowledged(id, notification.number);
+        world.read(&notification.key.name());
     }
     world.change("a", "1");
     world.table.on_replaced(world.state.configs());
@@ -123,6 +139,46 @@ fn changes_are_merged_until_the_acknowledgement_and_retries_back_off() {
         world.deliver().iter().filter(|(_, it)| it.is_retry).count()
     });
     assert_eq!(retries, [1, 0, 1, 0]);
+}
+
+#[test]
+fn an_acknowledged_notification_is_repeated_until_the_client_listens_with_the_new_content() {
+    let (mut world, mut listened) = (World::default(), [absent("a", "")]);
+    world.listen(CLIENT, &listened).expect("allowed");
+    for content in ["1", "2"] {
+        world.change("a", content);
+        assert_eq!(world.acknowledge_after(Duration::ZERO), 1);
+    }
+    world.listen(CLIENT, &listened).expect("allowed");
+    assert_eq!(world.acknowledge_after(limits::CONFIG_NOTIFY_TIMEOUT), 1);
+
+    listened[0].md5 = world.md5(&name("a", ""));
+    world.listen(CLIENT, &listened).expect("allowed");
+
+    assert_eq!(
+        world.acknowledge_after(limits::CONFIG_NOTIFY_TIMEOUT_MAX),
+        0
+    );
+}
+
+#[test]
+fn repeats_end_with_a_read_of_the_new_content_or_at_their_limit() {
+    for (content, repeats) in [("new", 0), ("old", limits::CONFIG_NOTIFY_REPEATS_MAX)] {
+        let (mut world, name) = (World::default(), name("a", ""));
+        world.listen(CLIENT, &[absent("a", "")]).expect("allowed");
+        world.change("a", content);
+        let md5 = world.md5(&name);
+        world.change("a", "new");
+        let sent = world.deliver().remove(0).1;
+
+        world
+            .table
+            .on_read(CLIENT, &name, &md5, world.state.configs());
+        world.table.on_acknowledged(CLIENT, sent.number);
+
+        let counts = (0..20).map(|_| world.acknowledge_after(limits::CONFIG_NOTIFY_TIMEOUT_MAX));
+        assert_eq!(counts.sum::<usize>(), repeats as usize, "{content}");
+    }
 }
 
 #[test]
@@ -218,8 +274,11 @@ impl Fleet {
                 let (id, sent) = self
                     .notifications
                     .swap_remove(below(self.notifications.len()));
-                if below(4) > 0 {
-                    self.receive(id, sent);
+                match below(4) {
+                    0 => {}
+                    // The client acknowledges it, and forgets it.
+                    1 => self.acknowledgements.push((id, sent.number)),
+                    _ => self.receive(id, sent),
                 }
             }
             16.. if !self.acknowledgements.is_empty() => {

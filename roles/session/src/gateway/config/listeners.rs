@@ -280,6 +280,19 @@ impl Gateway {
         self.update_listeners(|table| table.on_acknowledged(ListenerId::Stream(id), number));
     }
 
+    /// Records the response to a query. `md5` is empty if the entry is missing.
+    pub(crate) fn on_config_read(&self, connection: &GrpcClient, name: &ConfigName, md5: &str) {
+        if answers::query_confirms_notification(connection.sdk.get()) {
+            let mut table = self.configs.listeners.table.borrow_mut();
+            table.on_read(
+                ListenerId::Stream(connection.id()),
+                name,
+                md5,
+                &self.configs.store.borrow(),
+            );
+        }
+    }
+
     /// Continues the notifications of a connection that has room again.
     pub(crate) fn resume_config_notifications(&self, connection: &GrpcClient) {
         self.configs
@@ -292,7 +305,7 @@ impl Gateway {
         table.close(ListenerId::Stream(id));
     }
 
-    /// Sends the notifications again that were not acknowledged in time.
+    /// Sends the notifications again that their clients have not acted on in time.
     pub(crate) fn retry_config_notifications(&self, now: Instant) {
         self.update_listeners(|table| table.handle_timeout(now));
     }

@@ -1,5 +1,6 @@
 //! Maps the gRPC calls of the configuration service onto the gateway.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::gateway::config::{ConfigOutcome, unsupported};
@@ -81,6 +82,7 @@ impl Nacos {
             let has_room = connection.outbox.has_room_for_response();
             if has_room {
                 let Some(entry) = self.gateway.read_config(&grant, name)? else {
+                    self.gateway.on_config_read(connection, name, "");
                     return Ok(ConfigResponseKind::Query.failed(
                         request_id,
                         NOT_FOUND_CODE,
@@ -89,9 +91,10 @@ impl Nacos {
                 };
                 if let Some(encoded) = self
                     .config_queries
-                    .try_encode(entry, &self.gateway.transfer_memory)
+                    .try_encode(Arc::clone(&entry), &self.gateway.transfer_memory)
                     .await?
                 {
+                    self.gateway.on_config_read(connection, name, entry.md5());
                     return Ok(response::queried(request_id, encoded));
                 }
             }
