@@ -2,7 +2,7 @@
 //!
 //! Such a response is built whole, so that it is complete or an error, and is held until its client has
 //! read it. Its memory is a part of the node's budget. When that part is full, slow readers lose their
-//! responses, so that they cannot keep other clients out.
+//! responses, so that they cannot keep other clients out. The readers of one listing share its memory.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -22,7 +22,7 @@ type RevocablePieces = Mutex<Option<UnreadPieces>>;
 pub struct ListingMemory {
     budget: Arc<MemoryBudget>,
     transfers: Arc<TransferMemory>,
-    /// The listings that hold a reservation while they are sent, oldest first.
+    /// The readers of the listings that hold a reservation, oldest first.
     unread: Mutex<Vec<Weak<RevocablePieces>>>,
 }
 
@@ -35,15 +35,26 @@ pub struct ListingReservation {
     bytes_max: usize,
 }
 
-/// A finished listing. Its memory is released on drop.
+/// One reader's place in a finished listing. The memory is released with the last reader.
 #[derive(Debug)]
-pub struct UnreadListing(Arc<RevocablePieces>);
+pub struct UnreadListing {
+    node: Arc<ListingMemory>,
+    unread: Arc<RevocablePieces>,
+}
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct UnreadPieces {
-    pieces: std::vec::IntoIter<Bytes>,
+    listing: Arc<FinishedListing>,
+    /// The index of the next piece.
+    next: usize,
     /// When the reader becomes slow, unless it takes more pieces.
     slow_at: Instant,
+}
+
+#[derive(Debug)]
+struct FinishedListing {
+    pieces: Vec<Bytes>,
+    is_short: bool,
     _reserved: TransferReservation,
 }
 
@@ -124,9 +135,27 @@ impl ListingMemory {
     }
 
     fn take_from_slow_reader(&self, now: Instant) -> Option<UnreadPieces> {
-        let unread = lock(&self.unread);
-        let mut listings = unread.iter().filter_map(Weak::upgrade);
-        listings.find_map(|listing| lock(&listing).take_if(|it| it.slow_at <= now))
+        let mut readers = lock(&self.unread);
+        let (index, taken) = readers.iter().enumerate().find_map(|(index, reader)| {
+            let reader = reader.upgrade()?;
+            let taken = lock(&reader).take_if(|it| it.slow_at <= now)?;
+            Some((index, taken))
+        })?;
+        readers.remove(index);
+        Some(taken)
+    }
+
+    fn add_reader(self: &Arc<Self>, pieces: Option<UnreadPieces>) -> UnreadListing {
+        let is_revocable = pieces.as_ref().is_some_and(|it| !it.listing.is_short);
+        let unread = Arc::new(Mutex::new(pieces));
+        if is_revocable {
+            // Bounded by the HTTP connections, each of which holds one response.
+            lock(&self.unread).push(Arc::downgrade(&unread));
+        }
+        UnreadListing {
+            node: Arc::clone(self),
+            unread,
+        }
     }
 }
 
@@ -142,38 +171,50 @@ impl ListingReservation {
 
     /// Ties the reservation to the pieces that it is for. Their reader's time starts at `now`.
     pub fn finish(self, now: Instant, pieces: Vec<Bytes>) -> UnreadListing {
-        let listing = Arc::new(Mutex::new(Some(UnreadPieces {
-            pieces: pieces.into_iter(),
-            slow_at: now + limits::CATALOG_READ_LAG_MAX,
+        let bytes: usize = pieces.iter().map(Bytes::len).sum();
+        let listing = Arc::new(FinishedListing {
+            pieces,
+            is_short: bytes < limits::TRANSFER_COUNTED_BYTES_MIN,
             _reserved: self.reserved,
-        })));
-        if self.bytes >= limits::TRANSFER_COUNTED_BYTES_MIN {
-            let mut unread = lock(&self.node.unread);
-            unread.retain(|it| it.strong_count() > 0);
-            // Bounded by the HTTP connections, each of which holds one response.
-            unread.push(Arc::downgrade(&listing));
-        }
-        UnreadListing(listing)
+        });
+        lock(&self.node.unread).retain(|it| it.strong_count() > 0);
+        self.node.add_reader(Some(UnreadPieces {
+            listing,
+            next: 0,
+            slow_at: now + limits::CATALOG_READ_LAG_MAX,
+        }))
+    }
+}
+
+/// Adds a reader, which continues from the same place at its own pace.
+impl Clone for UnreadListing {
+    fn clone(&self) -> Self {
+        let pieces = lock(&self.unread).clone();
+        self.node.add_reader(pieces)
     }
 }
 
 impl UnreadListing {
     /// Takes all of a listing that is too short for a reservation. Its connection must account for it.
     pub fn take_if_short(&self) -> Option<Vec<Bytes>> {
-        let is_short = |it: &mut UnreadPieces| {
-            let bytes: usize = it.pieces.as_slice().iter().map(Bytes::len).sum();
-            bytes < limits::TRANSFER_COUNTED_BYTES_MIN
-        };
-        lock(&self.0)
-            .take_if(is_short)
-            .map(|it| it.pieces.collect())
+        let unread = lock(&self.unread).take_if(|it| it.listing.is_short)?;
+        Some(
+            unread
+                .listing
+                .pieces
+                .iter()
+                .skip(unread.next)
+                .cloned()
+                .collect(),
+        )
     }
 
     /// Takes the next piece. Returns `None` after the last one.
     pub fn next_piece(&self) -> Result<Option<Bytes>, ListingMemoryError> {
-        let mut unread = lock(&self.0);
+        let mut unread = lock(&self.unread);
         let unread = unread.as_mut().ok_or(ListingMemoryError::Revoked)?;
-        let piece = unread.pieces.next();
+        let piece = unread.listing.pieces.get(unread.next).cloned();
+        unread.next += 1;
         let seconds = piece.as_ref().map_or(0, Bytes::len) as f64
             / limits::CATALOG_READ_BYTES_PER_SECOND_MIN as f64;
         unread.slow_at = unread.slow_at + Duration::from_secs_f64(seconds);
@@ -242,6 +283,26 @@ mod tests {
             [steady, slow, spared].map(|it| it.next_piece().err()),
             [None, Some(Revoked), None]
         );
+    }
+
+    #[test]
+    fn readers_share_a_listing_and_only_the_slow_ones_lose_it() {
+        let node = node(320);
+        let fast = build(&node, 0, 30).expect("room");
+        let slow = vec![fast.clone(); 100];
+        let read = |count| {
+            (0..count)
+                .filter_map(|_| fast.next_piece().expect("it is kept"))
+                .count()
+        };
+        assert_eq!((read(10), node.reserved_bytes()), (10, 30 * MIB));
+
+        assert_eq!(build(&node, 5, 30).err(), Some(Busy));
+
+        assert!(slow.iter().all(|it| it.next_piece() == Err(Revoked)));
+        assert_eq!(read(30), 20);
+        drop(fast);
+        assert_eq!(node.reserved_bytes(), 0);
     }
 
     #[test]

@@ -20,6 +20,7 @@ mod overrides;
 mod permit;
 mod revocation;
 mod service_lists;
+mod shared_scans;
 mod stored;
 mod stored_requests;
 mod transfers;

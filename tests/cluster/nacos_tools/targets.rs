@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use rollcall_tests::grpc::NacosGrpcClient;
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{Options, Registration, Rollcall, eventually, http};
 use serde_json::json;
 
@@ -117,4 +118,15 @@ fn slow_readers_stay_within_the_budget_and_keep_no_other_reader_out() {
         stream.read_to_end(&mut response).is_ok() && response.ends_with(b"\r\n0\r\n\r\n")
     });
     assert_eq!(complete.count(), 1);
+
+    // Requests that arrive together share a response, so there is room for all.
+    freeze(node.pid());
+    let together = [(); 8].map(|()| http::begin(node.nacos(), request));
+    signal(node.pid(), "CONT");
+    for stream in &together {
+        eventually("the response begins", || {
+            http::peek_status(stream).is_some()
+        });
+        assert_eq!(http::peek_status(stream), Some(200));
+    }
 }

@@ -1,10 +1,7 @@
 //! The listings of the services of the cluster: the names in a group, and the Nacos catalog.
 //!
-//! Clients ask for names often, so equal requests share a scan. A request never joins one that has
-//! begun, which could miss the client's last registration.
+//! Clients ask for names often, and the targets of Prometheus are large, so equal requests for these share a scan.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 
@@ -13,7 +10,7 @@ use rollcall_base::runtime::messages::catalog::{
     CatalogBody, CatalogQuery, CatalogRequest, ToolError,
 };
 use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, GroupNames};
-use rollcall_core::gateway::{Caller, Protocol, Refusal, RefusalKind, check_service};
+use rollcall_core::gateway::{Caller, Principal, Protocol, Refusal, check_service};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
@@ -24,16 +21,28 @@ use rollcall_io::executor::rt;
 use super::Gateway;
 use super::control::no_response;
 use super::permit::RequestQueue;
+use super::shared_scans::SharedScans;
 
 type ScanResult = Result<Rc<GroupNames>, Refusal>;
 
 /// How many names a request needs, and where they go.
 type WaitingList = (usize, oneshot::Sender<ScanResult>);
 
+type CatalogResult = Result<CatalogBody, ToolError>;
+
+/// Everything in a request that its Prometheus targets depend on.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct TargetSelection {
+    namespace: Option<String>,
+    name: Option<String>,
+    principal: Option<Principal>,
+    is_operator: bool,
+}
+
 /// The requests that wait for a scan.
 pub(super) struct ServiceScans {
-    /// For each group that has a scanning task.
-    by_group: RefCell<BTreeMap<DataInfoId, Vec<WaitingList>>>,
+    by_group: SharedScans<DataInfoId, WaitingList>,
+    of_targets: SharedScans<TargetSelection, oneshot::Sender<CatalogResult>>,
     /// Apart from the other queries, so that tools do not hold up clients.
     of_catalog: Rc<RequestQueue>,
 }
@@ -41,7 +50,8 @@ pub(super) struct ServiceScans {
 impl Default for ServiceScans {
     fn default() -> Self {
         Self {
-            by_group: RefCell::default(),
+            by_group: SharedScans::new(),
+            of_targets: SharedScans::new(),
             of_catalog: RequestQueue::new("catalog queries", limits::CATALOG_SCANS_MAX),
         }
     }
@@ -59,36 +69,78 @@ impl Gateway {
 
     /// Has the control executor answer a Nacos tool or Prometheus.
     pub(crate) async fn ask_catalog(
-        &self,
+        self: &Rc<Self>,
         caller: &Caller,
         api: ToolApi,
         query: CatalogQuery,
-    ) -> Result<CatalogBody, ToolError> {
+    ) -> CatalogResult {
+        if let CatalogQuery::Targets { namespace, name } = query {
+            let selection = TargetSelection {
+                namespace,
+                name,
+                principal: caller.principal.clone(),
+                is_operator: caller.is_operator,
+            };
+            let (sender, scanned) = oneshot::channel();
+            if self.service_scans.of_targets.join(&selection, sender)? {
+                rt::spawn(Rc::clone(self).scan_targets(caller.clone(), api, selection));
+            }
+            return scanned.await.map_err(|_| no_response())?;
+        }
         let (client, is_write) = (caller.peer.ip(), query.is_write());
-        let mut visibility = self.visibility;
-        // Monitoring covers every protocol, also if their clients are kept apart.
-        visibility.is_isolated &= !matches!(query, CatalogQuery::Targets { .. });
         let permit = if query.is_scan() {
             Some(self.service_scans.of_catalog.acquire(client).await?)
         } else {
             None
         };
-        let guard = self.guard.borrow().clone();
-        let request = ControlRequest::Catalog(Box::new(CatalogRequest {
-            query,
-            api,
-            caller: caller.clone(),
-            guard,
-            visibility,
-        }));
-        let response = match permit {
+        let request = self.catalog_request(caller, api, query);
+        catalog_result(match permit {
             Some(permit) => self.control.exchange(permit, request).await,
             None if is_write => self.control.write(client, request).await,
             None => self.control.read(client, request).await,
-        };
-        match response? {
-            ControlResponse::Catalog(answer) => answer,
-            _ => Err(no_response().into()),
+        })
+    }
+
+    fn catalog_request(
+        &self,
+        caller: &Caller,
+        api: ToolApi,
+        query: CatalogQuery,
+    ) -> ControlRequest {
+        let mut visibility = self.visibility;
+        // Monitoring covers every protocol, also if their clients are kept apart.
+        visibility.is_isolated &= !matches!(query, CatalogQuery::Targets { .. });
+        ControlRequest::Catalog(Box::new(CatalogRequest {
+            query,
+            api,
+            caller: caller.clone(),
+            guard: self.guard.borrow().clone(),
+            visibility,
+        }))
+    }
+
+    /// Scans until no request for these targets is left.
+    async fn scan_targets(
+        self: Rc<Self>,
+        caller: Caller,
+        api: ToolApi,
+        selection: TargetSelection,
+    ) {
+        let scans = &self.service_scans;
+        while !scans.of_targets.try_finish(&selection) {
+            let permit = scans.of_catalog.acquire(caller.peer.ip()).await;
+            let waiting = scans.of_targets.begin(&selection);
+            let TargetSelection {
+                namespace, name, ..
+            } = selection.clone();
+            let request =
+                self.catalog_request(&caller, api, CatalogQuery::Targets { namespace, name });
+            let targets =
+                catalog_result(async { self.control.exchange(permit?, request).await }.await);
+            for sender in waiting {
+                // The client may have disconnected.
+                let _ = sender.send(targets.clone());
+            }
         }
     }
 
@@ -107,7 +159,10 @@ impl Gateway {
         // Only a permission for every name covers the name `*`.
         let sees_all = is_nacos && self.is_visible(caller, &group, "*");
         let needed = if sees_all { needed } else { usize::MAX };
-        let scanned = self.join_next_scan(caller.peer.ip(), &group, needed)?;
+        let (sender, scanned) = oneshot::channel();
+        if self.service_scans.by_group.join(&group, (needed, sender))? {
+            rt::spawn(Rc::clone(self).scan_group(caller.peer.ip(), group.clone()));
+        }
         let found = scanned.await.map_err(|_| no_response())??;
         let visible = found
             .names
@@ -120,46 +175,30 @@ impl Gateway {
         Ok((if sees_all { found.count } else { names.len() }, names))
     }
 
-    fn join_next_scan(
-        self: &Rc<Self>,
-        client: IpAddr,
-        group: &DataInfoId,
-        needed: usize,
-    ) -> Result<oneshot::Receiver<ScanResult>, Refusal> {
-        let mut scans = self.service_scans.by_group.borrow_mut();
-        let has_task = scans.contains_key(group);
-        let waiting = scans.entry(group.clone()).or_default();
-        if waiting.len() >= limits::QUEUED_REQUESTS_MAX {
-            let message = "too many service list requests are waiting; retry";
-            return Err(Refusal::new(RefusalKind::Busy, message));
-        }
-        let (sender, receiver) = oneshot::channel();
-        waiting.push((needed, sender));
-        drop(scans);
-        if !has_task {
-            rt::spawn(Rc::clone(self).scan_group(client, group.clone()));
-        }
-        Ok(receiver)
-    }
-
     /// Scans until no request for the group is left.
     async fn scan_group(self: Rc<Self>, client: IpAddr, group: DataInfoId) {
         let scans = &self.service_scans.by_group;
-        while scans.borrow().get(&group).is_some_and(|it| !it.is_empty()) {
+        while !scans.try_finish(&group) {
             let permit = self.control.read_permit(client).await;
-            let waiting = scans.borrow_mut().insert(group.clone(), Vec::new());
-            let needed = waiting.iter().flatten().map(|(needed, _)| *needed).max();
+            let waiting = scans.begin(&group);
+            let needed = waiting.iter().map(|(needed, _)| *needed).max();
             let request = ControlRequest::Services(group.clone(), needed.unwrap_or_default());
             let names = match async { self.control.exchange(permit?, request).await }.await {
                 Ok(ControlResponse::Services(names)) => Ok(Rc::from(names)),
                 Ok(_) => Err(no_response()),
                 Err(refusal) => Err(refusal),
             };
-            for (_, sender) in waiting.into_iter().flatten() {
+            for (_, sender) in waiting {
                 // The client may have disconnected.
                 let _ = sender.send(names.clone());
             }
         }
-        scans.borrow_mut().remove(&group);
+    }
+}
+
+fn catalog_result(response: Result<ControlResponse, Refusal>) -> CatalogResult {
+    match response? {
+        ControlResponse::Catalog(answer) => answer,
+        _ => Err(no_response().into()),
     }
 }

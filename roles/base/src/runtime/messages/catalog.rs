@@ -153,7 +153,7 @@ pub enum NamespaceChange {
 }
 
 /// A refusal, and the error code that Nacos has for it in v2 and v3.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ToolError {
     /// Why the request is refused.
     pub refusal: Refusal,
