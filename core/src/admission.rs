@@ -15,6 +15,7 @@
 //! [`AdmissionControl::try_start`] or else to [`AdmissionControl::hold`], and then carries out the
 //! decisions of [`AdmissionControl::release`].
 
+mod late_clients;
 mod request;
 mod turn_budget;
 mod waiting;
@@ -26,6 +27,7 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::support::tables::Seed;
 
+use late_clients::LateClients;
 pub use request::{AdmissionDecision, RequestSource, RequestTraits, WorkClass};
 use turn_budget::TurnBudget;
 use waiting::WaitingRequests;
@@ -61,8 +63,8 @@ pub struct AdmissionCounts {
     pub refused: [u64; WorkClass::ALL.len()],
     /// When the last one was refused.
     pub refused_at: Option<Instant>,
-    /// Rises while registrations that must not be refused wait past their deadline.
-    pub overdue_registrations: u64,
+    /// Rises while registrations are refused or wait past their deadline, unless their client floods.
+    pub late_registrations: u64,
 }
 
 /// The admission control of one core. `T` is a waiting request, which it never looks at.
@@ -76,6 +78,7 @@ pub struct AdmissionControl<T> {
     room: [u64; WorkClass::ALL.len()],
     sends_deferred_since: Option<Instant>,
     waiting: [WaitingRequests<T>; WorkClass::ALL.len()],
+    late_clients: LateClients,
     bytes_max: usize,
     /// The class whose requests start next.
     next_class: usize,
@@ -100,6 +103,7 @@ impl<T> AdmissionControl<T> {
             room: [u64::MAX; _],
             sends_deferred_since: None,
             waiting: std::array::from_fn(|_| WaitingRequests::new(seed)),
+            late_clients: LateClients::new(seed),
             bytes_max,
             next_class: 0,
             checks_at: Instant::default(),
@@ -174,6 +178,9 @@ impl<T> AdmissionControl<T> {
         let bytes = self.waiting_bytes();
         if bytes >= self.bytes_max || bytes >= self.bytes_max / 4 * 3 && is_dispensable() {
             self.on_refused(traits.class, 1);
+            if traits.class == WorkClass::Registration {
+                self.on_late_registration(traits.source);
+            }
             return Err(request);
         }
         self.counts.delayed += 1;
@@ -197,13 +204,20 @@ impl<T> AdmissionControl<T> {
     pub fn release(&mut self, out: &mut Vec<AdmissionDecision<T>>) {
         if self.checks_at <= self.now {
             self.checks_at = self.now + limits::ADMISSION_CHECK_INTERVAL;
+            self.late_clients.expire(self.now);
             for class in WorkClass::ALL {
                 let cutoff = match class {
                     WorkClass::Handshake => self.now - limits::ADMISSION_HANDSHAKE_WAIT_MAX,
                     _ if self.is_shedding() => self.now - limits::ADMISSION_DEADLINE_WHEN_SHEDDING,
                     _ => self.now - limits::ADMISSION_DEADLINE,
                 };
-                let refused = self.waiting[class.index()].expire(cutoff, out);
+                let refused = self.waiting[class.index()].expire(cutoff, out, |source| {
+                    if class == WorkClass::Registration
+                        && self.late_clients.on_late(self.now, source)
+                    {
+                        self.counts.late_registrations += 1;
+                    }
+                });
                 self.on_refused(class, refused);
             }
         }
@@ -221,6 +235,12 @@ impl<T> AdmissionControl<T> {
             let visit = self.waiting[class.index()].visit_next(room, cutoff, out);
             self.on_started(class, visit.started);
             self.on_refused(class, visit.refused);
+            if let (WorkClass::Registration, Some(source)) = (class, visit.source) {
+                self.late_clients.on_started(source, visit.started);
+                if visit.refused > 0 {
+                    self.on_late_registration(source);
+                }
+            }
         }
     }
 
@@ -281,10 +301,7 @@ impl<T> AdmissionControl<T> {
 
     /// The counts since the start.
     pub fn counts(&self) -> AdmissionCounts {
-        AdmissionCounts {
-            overdue_registrations: self.waiting[WorkClass::Registration.index()].overdue_count,
-            ..self.counts
-        }
+        self.counts
     }
 
     fn is_shedding(&self) -> bool {
@@ -313,6 +330,10 @@ impl<T> AdmissionControl<T> {
     fn on_started(&mut self, class: WorkClass, count: u64) {
         self.room[class.index()] -= count;
         self.budget.spend(count * class.cost());
+    }
+
+    fn on_late_registration(&mut self, source: RequestSource) {
+        self.counts.late_registrations += u64::from(self.late_clients.on_late(self.now, source));
     }
 
     fn on_refused(&mut self, class: WorkClass, count: u64) {

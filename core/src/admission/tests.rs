@@ -266,12 +266,39 @@ fn a_request_whose_client_would_not_retry_outlasts_its_deadline() {
         release(&mut control, at(2_100), unconfirmed(1_000)),
         [Refuse("java")]
     );
-    assert_eq!(control.counts().overdue_registrations, 1);
+    assert_eq!(control.counts().late_registrations, 2);
     assert_eq!(
         release(&mut control, at(9_000), unconfirmed(1_000)),
         [Start("go")]
     );
     assert_eq!(control.next_timeout(), None);
+}
+
+#[test]
+fn late_registrations_count_unless_their_client_floods() {
+    let is_counted = |control: &mut AdmissionControl<()>, client, ms| {
+        let before = control.counts().late_registrations;
+        assert_eq!(control.hold(at(ms), registration(client), ()), Ok(()));
+        assert_eq!(
+            release(control, at(ms + 2_000), unconfirmed(0)),
+            [Refuse(())]
+        );
+        control.counts().late_registrations > before
+    };
+    let mut control = control();
+    for ms in [0, 2_000] {
+        assert!(is_counted(&mut control, 1, ms), "it may be returning");
+        for _ in 0..limits::ADMISSION_FLOOD_REGISTRATIONS / 2 {
+            let now = at(ms + 2_000);
+            assert_eq!(control.hold(now, registration(1), ()), Ok(()));
+            assert_eq!(release(&mut control, now, unconfirmed(0)), [Start(())]);
+        }
+    }
+
+    assert!(!is_counted(&mut control, 1, 40_000));
+    assert!(!is_counted(&mut control, 1, 80_000));
+    assert!(is_counted(&mut control, 2, 90_000), "another client");
+    assert!(is_counted(&mut control, 1, 200_000), "its flood has ended");
 }
 
 #[test]

@@ -52,6 +52,7 @@ struct SourceQueue<T> {
 /// The result of serving one source.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SourceVisit {
+    pub(super) source: Option<RequestSource>,
     pub(super) started: u64,
     pub(super) refused: u64,
 }
@@ -76,8 +77,6 @@ pub(super) struct WaitingRequests<T> {
     sources: SeededMap<RequestSource, SourceQueue<T>>,
     lines: Lines,
     totals: WaitingTotals,
-    /// How often a check has left a source with a request past its deadline.
-    pub(super) overdue_count: u64,
 }
 
 impl<T> WaitingRequests<T> {
@@ -86,7 +85,6 @@ impl<T> WaitingRequests<T> {
             sources: seed.map(),
             lines: Lines::default(),
             totals: WaitingTotals::default(),
-            overdue_count: 0,
         }
     }
 
@@ -183,14 +181,22 @@ impl<T> WaitingRequests<T> {
             } else {
                 self.lines.join(Line::Backlog, source, queue);
             }
-            return visit;
+            return SourceVisit {
+                source: Some(source),
+                ..visit
+            };
         }
         SourceVisit::default()
     }
 
     /// Refuses the requests that arrived before `cutoff`, and returns their number. One that must not be
-    /// refused makes its source urgent instead.
-    pub(super) fn expire(&mut self, cutoff: Instant, out: &mut Vec<AdmissionDecision<T>>) -> u64 {
+    /// refused makes its source urgent instead. `on_late` gets the sources of both.
+    pub(super) fn expire(
+        &mut self,
+        cutoff: Instant,
+        out: &mut Vec<AdmissionDecision<T>>,
+        mut on_late: impl FnMut(RequestSource),
+    ) -> u64 {
         let mut refused = 0;
         for (source, ticket) in std::mem::take(&mut self.lines.entries)
             .into_iter()
@@ -203,6 +209,13 @@ impl<T> WaitingRequests<T> {
             else {
                 continue;
             };
+            if queue
+                .requests
+                .front()
+                .is_some_and(|it| it.arrived_at < cutoff)
+            {
+                on_late(source);
+            }
             let mut line = queue.line;
             while !queue.was_paused
                 && let Some(oldest) = queue.requests.front().filter(|it| it.arrived_at < cutoff)
@@ -218,11 +231,10 @@ impl<T> WaitingRequests<T> {
                         .map(AdmissionDecision::Refuse),
                 );
             }
-            if let Some(oldest) = queue.requests.front() {
-                self.overdue_count += u64::from(oldest.arrived_at < cutoff);
-                self.lines.join(line, source, queue);
-            } else {
+            if queue.requests.is_empty() {
                 self.sources.remove(&source);
+            } else {
+                self.lines.join(line, source, queue);
             }
         }
         refused

@@ -72,13 +72,12 @@ impl CoreLoadMeter {
     /// The signs since the last sample. `input_lag` is how long the core's sockets have had unread input.
     pub fn sample(&mut self, counts: AdmissionCounts, input_lag: Duration) -> LoadSigns {
         let previous = std::mem::replace(&mut self.previous, counts);
-        let has_refused =
-            |class: WorkClass| counts.refused[class.index()] > previous.refused[class.index()];
+        // The clients behind a proxy have one address, so any refused handshake may be that of a returning one.
+        let handshakes = WorkClass::Handshake.index();
         LoadSigns {
             is_shedding: counts.refused != previous.refused,
-            delays_registrations: has_refused(WorkClass::Registration)
-                || has_refused(WorkClass::Handshake)
-                || counts.overdue_registrations > previous.overdue_registrations
+            delays_registrations: counts.late_registrations > previous.late_registrations
+                || counts.refused[handshakes] > previous.refused[handshakes]
                 || input_lag >= limits::ADMISSION_WAIT_MAX,
             ..LoadSigns::default()
         }
@@ -149,10 +148,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn overdue_registrations_are_a_sign_without_any_refusal() {
+    fn late_registrations_are_a_sign_without_any_refusal() {
         let mut meter = CoreLoadMeter::default();
         let counts = AdmissionCounts {
-            overdue_registrations: 1,
+            late_registrations: 1,
             ..AdmissionCounts::default()
         };
 
@@ -161,14 +160,14 @@ mod tests {
     }
 
     #[test]
-    fn refused_registrations_and_handshakes_delay_registrations_once() {
+    fn a_refusal_alone_delays_registrations_only_for_a_handshake() {
         for class in WorkClass::ALL {
             let (mut meter, mut counts) = (CoreLoadMeter::default(), AdmissionCounts::default());
             counts.refused[class.index()] = 1;
 
             let signs = meter.sample(counts, Duration::ZERO);
 
-            let is_needed = matches!(class, WorkClass::Registration | WorkClass::Handshake);
+            let is_needed = class == WorkClass::Handshake;
             assert!(signs.is_shedding && !signs.is_slow);
             assert_eq!(signs.delays_registrations, is_needed, "{class:?}");
             assert!(!meter.sample(counts, Duration::ZERO).is_any());

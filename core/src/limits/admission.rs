@@ -56,3 +56,9 @@ pub const ADMISSION_REQUEST_OVERHEAD_BYTES: usize = 256;
 /// Larger requests do not get the memory that is reserved for clients that would not retry. One connection
 /// could otherwise take all of it.
 pub const ADMISSION_RESERVED_REQUEST_BYTES_MAX: usize = 4 << 10;
+/// A client floods if its registrations are still late after this many have started. It then extends no grace period.
+pub const ADMISSION_FLOOD_REGISTRATIONS: u64 = 4_096;
+/// Maximum number of clients per core for which that is counted. Any further one extends grace periods.
+pub const ADMISSION_LATE_CLIENTS_MAX: usize = 256;
+/// The count ends this long after a client's last late registration.
+pub const ADMISSION_LATE_CLIENT_TTL: Duration = Duration::from_secs(60);
