@@ -34,6 +34,11 @@ use crate::tls::{PeerCertificate, PortTls};
 /// The most bytes per read.
 const READ_BYTES: usize = 8 << 10;
 
+thread_local! {
+    /// Shared, so that an idle connection holds no buffer of ours, and a read need not zero one.
+    static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
+}
+
 /// What a connection keeps when it moves to another server.
 pub(super) struct ConnectionOrigin {
     pub(super) peer: SocketAddr,
@@ -382,24 +387,24 @@ impl Read for HttpTransport {
         context: &mut Context<'_>,
         mut into: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
-        // On the stack, so that an idle connection holds no buffer of ours.
-        let mut scratch = [0; READ_BYTES];
-        let room = into.remaining().min(READ_BYTES);
-        let received = ready!(self.poll_next(context, &mut scratch[..room]))?;
-        traffic::count_received(received);
-        let read = self.divert(&mut scratch[..received]);
-        self.progress.on_read(&scratch[..read], self.head_bytes_max);
-        if self.progress.cutoff().is_some() {
-            // The connection's task sees the cutoff when hyper returns.
-            return Poll::Pending;
-        }
-        if read == 0 && received > 0 {
-            // hyper would take an empty read for the end of the stream.
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        into.put_slice(&scratch[..read]);
-        Poll::Ready(Ok(()))
+        READ_BUFFER.with_borrow_mut(|scratch| {
+            let room = into.remaining().min(READ_BYTES);
+            let received = ready!(self.poll_next(context, &mut scratch[..room]))?;
+            traffic::count_received(received);
+            let read = self.divert(&mut scratch[..received]);
+            self.progress.on_read(&scratch[..read], self.head_bytes_max);
+            if self.progress.cutoff().is_some() {
+                // The connection's task sees the cutoff when hyper returns.
+                return Poll::Pending;
+            }
+            if read == 0 && received > 0 {
+                // hyper would take an empty read for the end of the stream.
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            into.put_slice(&scratch[..read]);
+            Poll::Ready(Ok(()))
+        })
     }
 }
 
