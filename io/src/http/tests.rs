@@ -4,6 +4,7 @@ mod deferred;
 mod handoffs;
 mod heads;
 mod queued;
+mod scripted;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

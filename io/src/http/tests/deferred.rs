@@ -2,23 +2,14 @@
 
 use std::sync::Arc;
 
+use super::scripted::{EchoScript, Scripted};
 use super::*;
 
 /// `/wait` is never decided, and `/soon` is. Each wait holds a clone of the `Arc`.
 struct Waiter(Arc<()>);
 
-impl HttpService for Waiter {
-    type Context = ();
-
-    fn admit(
-        &self,
-        head: &RequestHead,
-        peer: SocketAddr,
-    ) -> Result<Admitted<()>, Box<HttpResponse>> {
-        Echo.admit(head, peer)
-    }
-
-    async fn answer(&self, (): (), request: HttpRequest) -> HttpResponse {
+impl EchoScript for Waiter {
+    async fn answer(&self, request: HttpRequest) -> HttpResponse {
         let text = |text: &'static str| HttpResponse::new(HttpBody::whole(text));
         let held = Arc::clone(&self.0);
         match request.head.uri.path() {
@@ -42,9 +33,7 @@ const LAST: &[u8] = b"GET /last HTTP/1.1\r\nconnection: close\r\n\r\n";
 fn start(limits: HttpLimits) -> (TestHttpServer, impl Fn(usize)) {
     let waits = Arc::new(());
     let counter = Arc::downgrade(&waits);
-    let server = TestHttpServer::with(|port| {
-        vec![HttpServer::start(vec![port], limits, Waiter(waits)).expect("a server")]
-    });
+    let server = Scripted(Waiter(waits)).start(limits);
     let wait_for = move |count: usize| {
         let deadline = Instant::now() + Duration::from_secs(60);
         while counter.strong_count() != count + 1 {

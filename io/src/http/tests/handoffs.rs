@@ -1,5 +1,6 @@
 //! Tests of connections that move between servers.
 
+use super::scripted::{EchoScript, Scripted};
 use super::*;
 
 /// Handles its own paths, and hands all others to the other server.
@@ -8,23 +9,13 @@ struct Half {
     other: HandoffChannel,
 }
 
-impl HttpService for Half {
-    type Context = ();
-
-    fn admit(
-        &self,
-        head: &RequestHead,
-        peer: SocketAddr,
-    ) -> Result<Admitted<()>, Box<HttpResponse>> {
-        let path = head.uri.path();
-        if (path.starts_with("/there") || path == "/denied") == (self.name == "there") {
-            Echo.admit(head, peer)
-        } else {
-            Ok(Admitted::Handoff(self.other.clone()))
-        }
+impl EchoScript for Half {
+    fn handoff(&self, path: &str) -> Option<HandoffChannel> {
+        let is_there = path.starts_with("/there") || path == "/denied";
+        (is_there != (self.name == "there")).then(|| self.other.clone())
     }
 
-    async fn answer(&self, (): (), request: HttpRequest) -> HttpResponse {
+    async fn answer(&self, request: HttpRequest) -> HttpResponse {
         let mut response = echo(request).await;
         let name = hyper::header::HeaderValue::from_static(self.name);
         response.headers_mut().insert("server", name);
@@ -38,9 +29,11 @@ fn halves(stalled: usize) -> TestHttpServer {
     TestHttpServer::with(move |port| {
         let (here, mut there) = HandoffChannel::new(stalled + 1).expect("descriptors");
         let start = |name, ports, other: HandoffChannel| {
-            let half = || Half {
-                name,
-                other: other.clone(),
+            let half = || {
+                Scripted(Half {
+                    name,
+                    other: other.clone(),
+                })
             };
             let server = HttpServer::start(ports, HttpLimits::default(), half()).expect("a server");
             server.accept_handoffs(other.clone(), half());

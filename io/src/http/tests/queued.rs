@@ -2,24 +2,15 @@
 
 use rollcall_core::limits::STALL_THRESHOLD;
 
+use super::scripted::{EchoScript, Scripted};
 use super::*;
 
 /// Refuses `/shed`, and delays `/held` for longer than the timeout for a body.
 struct Queueing;
 
-impl HttpService for Queueing {
-    type Context = ();
-
-    fn admit(
-        &self,
-        head: &RequestHead,
-        peer: SocketAddr,
-    ) -> Result<Admitted<()>, Box<HttpResponse>> {
-        Echo.admit(head, peer)
-    }
-
-    fn queue<'a>(&'a self, (): &'a (), request: &HttpRequest) -> Option<QueuedRequest<'a>> {
-        match request.head.uri.path() {
+impl EchoScript for Queueing {
+    fn queue(&self, path: &str) -> Option<QueuedRequest<'static>> {
+        match path {
             "/shed" => Some(Box::pin(async {
                 Err(Box::new(HttpResponse::new(HttpBody::whole("busy"))))
             })),
@@ -30,21 +21,11 @@ impl HttpService for Queueing {
             _ => None,
         }
     }
-
-    async fn answer(&self, (): (), request: HttpRequest) -> HttpResponse {
-        echo(request).await
-    }
-}
-
-fn start() -> TestHttpServer {
-    TestHttpServer::with(|port| {
-        vec![HttpServer::start(vec![port], quick(), Queueing).expect("a server")]
-    })
 }
 
 #[test]
 fn a_refusal_of_a_queued_request_keeps_the_connection() {
-    let text = start().exchange(
+    let text = Scripted(Queueing).start(quick()).exchange(
         b"PUT /shed HTTP/1.1\r\ncontent-length: 1\r\n\r\nxGET /a HTTP/1.1\r\nconnection: close\r\n\r\n",
     );
 
@@ -57,7 +38,7 @@ fn a_refusal_of_a_queued_request_keeps_the_connection() {
 #[test]
 fn a_queued_request_is_skipped_only_if_its_client_has_left() {
     let request = b"GET /held HTTP/1.1\r\nconnection: close\r\n\r\n";
-    let server = start();
+    let server = Scripted(Queueing).start(quick());
     let mut leaving = server.connect();
     leaving.write_all(request).expect("room in the socket");
     leaving.shutdown(Shutdown::Write).expect("a connection");
