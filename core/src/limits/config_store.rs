@@ -55,9 +55,7 @@ pub const CONFIG_BATCH_BYTES_MAX: usize = CONFIG_OLDER_CONTENT_BYTES_MAX;
 pub const CONFIG_BATCH_COMMANDS_MAX: usize = 256;
 /// Maximum number of processes whose last batch is remembered, so that a retry is not applied twice.
 pub const CONFIG_WRITERS_MAX: usize = NODES_MAX;
-/// Maximum number of writes that wait for their batch on one node. A further write is refused.
-pub const CONFIG_QUEUE_WRITES_MAX: usize = 8_192;
-/// Maximum size of those writes.
+/// Maximum size of the writes that wait for their batch on one node. A further write is refused.
 pub const CONFIG_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// A write that has waited this long for its batch is refused. Admission control keeps the queue short,
 /// so only a slow link or a stalled commit causes such a wait.

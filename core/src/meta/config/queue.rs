@@ -41,9 +41,7 @@ impl<R> ConfigWriteQueue<R> {
     /// Adds a command. Returns the requester if the queue is full.
     pub fn push(&mut self, now: Instant, command: ConfigCommand, requester: R) -> Result<(), R> {
         let bytes = command.encoded_bytes_max();
-        if self.waiting.len() >= limits::CONFIG_QUEUE_WRITES_MAX
-            || self.bytes + bytes > limits::CONFIG_QUEUE_BYTES_MAX
-        {
+        if self.bytes + bytes > limits::CONFIG_QUEUE_BYTES_MAX {
             return Err(requester);
         }
         self.bytes += bytes;
