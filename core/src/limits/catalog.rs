@@ -12,6 +12,8 @@ pub const CATALOG_RESPONSE_BYTES_MAX: usize = 256 << 20;
 pub const CATALOG_READ_BYTES_PER_SECOND_MIN: usize = 1 << 20;
 /// How far it may fall behind.
 pub const CATALOG_READ_LAG_MAX: Duration = Duration::from_secs(2);
+/// How often a request for Prometheus targets tries again while other responses hold that memory.
+pub const CATALOG_MEMORY_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Time allowed to build one response.
 pub const CATALOG_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a read waits for slots that are changing owner.

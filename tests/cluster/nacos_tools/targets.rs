@@ -111,7 +111,7 @@ fn slow_readers_stay_within_the_budget_and_keep_no_other_reader_out() {
         });
         stream
     });
-    tool.wait_for_targets(1_000);
+    assert_eq!(items(&tool.get("prometheus")).len(), 1_000);
 
     let complete = stalled.iter().filter(|&(mut stream)| {
         let mut response = Vec::new();

@@ -10,12 +10,13 @@ use rollcall_base::runtime::messages::catalog::{
     CatalogBody, CatalogQuery, CatalogRequest, ToolError,
 };
 use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, GroupNames};
-use rollcall_core::gateway::{Caller, Principal, Protocol, Refusal, check_service};
+use rollcall_core::gateway::{Caller, Principal, Protocol, Refusal, RefusalKind, check_service};
 use rollcall_core::limits;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::nacos::NacosService;
 use rollcall_core::protocol::nacos::tools::ToolApi;
+use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
 use super::Gateway;
@@ -128,15 +129,31 @@ impl Gateway {
     ) {
         let scans = &self.service_scans;
         while !scans.of_targets.try_finish(&selection) {
-            let permit = scans.of_catalog.acquire(caller.peer.ip()).await;
-            let waiting = scans.of_targets.begin(&selection);
-            let TargetSelection {
-                namespace, name, ..
-            } = selection.clone();
-            let request =
-                self.catalog_request(&caller, api, CatalogQuery::Targets { namespace, name });
-            let targets =
-                catalog_result(async { self.control.exchange(permit?, request).await }.await);
+            let (mut waiting, until) = (
+                Vec::new(),
+                Clock::monotonic() + limits::TRANSFER_MEMORY_WAIT,
+            );
+            let targets = loop {
+                let permit = scans.of_catalog.acquire(caller.peer.ip()).await;
+                let may_retry = permit.is_ok() && Clock::monotonic() < until;
+                waiting.extend(scans.of_targets.begin(&selection));
+                let TargetSelection {
+                    namespace, name, ..
+                } = selection.clone();
+                let request =
+                    self.catalog_request(&caller, api, CatalogQuery::Targets { namespace, name });
+                let targets =
+                    catalog_result(async { self.control.exchange(permit?, request).await }.await);
+                if !(may_retry
+                    && targets
+                        .as_ref()
+                        .is_err_and(|it| it.refusal.kind == RefusalKind::Busy))
+                {
+                    break targets;
+                }
+                // The readers that hold the memory soon finish, or lose it for being slow.
+                rt::sleep(limits::CATALOG_MEMORY_RETRY_INTERVAL).await;
+            };
             for sender in waiting {
                 // The client may have disconnected.
                 let _ = sender.send(targets.clone());
