@@ -452,7 +452,12 @@ fn the_gate_runs_the_very_test_command_of_the_readme() {
 fn every_test_that_a_script_selects_exists() {
     let sources = rust_sources();
     let mut faults = Vec::new();
-    for script in [".ci/run", ".ci/epoll-tests", "bench/latencies"] {
+    for script in [
+        ".ci/run",
+        ".ci/epoll-tests",
+        ".ci/long-tests",
+        "bench/latencies",
+    ] {
         let text = read(script);
         let words = text.split(|c: char| c.is_whitespace() || "()".contains(c));
         let is_filter = |word: &&str| {
@@ -461,6 +466,7 @@ fn every_test_that_a_script_selects_exists() {
         };
         for (module, test) in words
             .filter(is_filter)
+            .map(|it| it.trim_end_matches("::on_one_core"))
             .filter_map(|it| it.rsplit_once("::"))
         {
             let file = format!("/{}.rs", module.replace("::", "/"));

@@ -1,4 +1,5 @@
 //! The `system` tier: network namespaces, disks, systemd, the container image, the package and crash loops. Run it as root with `.ci/run system`.
+//! That leaves out the tests in `.ci/long-tests`, which `.ci/run long` runs.
 #![forbid(unsafe_code)]
 
 #[macro_use]
