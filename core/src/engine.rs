@@ -169,7 +169,12 @@ impl<O: Observer> Engine<O> {
 
     /// Has the session handle all queued events. Its effects wait for [`Self::settle`].
     pub fn handle_queued(&mut self) {
-        self.session.prefetch(&self.queued);
+        match self.queued.len() {
+            0 => return,
+            // Prefetching helps only if the loads of several events overlap.
+            1 => {}
+            _ => self.session.prefetch(&self.queued),
+        }
         for event in self.queued.drain(..) {
             self.observer
                 .on_session_event(self.now, &mut self.session, &event);
@@ -329,6 +334,9 @@ impl<O: Observer> Engine<O> {
 
     /// Routes the shard's effects to the session and to the output.
     pub fn route_data_effects(&mut self) {
+        if self.data_effects.is_empty() {
+            return;
+        }
         for mut effect in self.data_effects.drain(..) {
             if !self.observer.on_data_effect(self.now, &mut effect) {
                 continue;

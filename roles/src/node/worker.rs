@@ -386,6 +386,9 @@ impl Worker {
     }
 
     fn submit_disk_operations(&mut self) {
+        if self.handler.engine.output.disk.is_empty() {
+            return;
+        }
         for (queue, operation) in self.handler.engine.output.disk.drain(..) {
             let files = self.journal_files.as_mut();
             let files = files.expect("a core that issues disk operations has journal files");
@@ -413,6 +416,9 @@ impl Worker {
                 .apis
                 .gateway
                 .take_barriers(&mut self.handler.engine);
+        }
+        if self.handler.engine.output.clients.is_empty() {
+            return;
         }
         // Taken out because writing a push needs the session, which the engine also owns.
         let mut effects = std::mem::take(&mut self.handler.engine.output.clients);
