@@ -79,6 +79,8 @@ pub struct AdmissionControl<T> {
     sends_deferred_since: Option<Instant>,
     waiting: [WaitingRequests<T>; WorkClass::ALL.len()],
     late_clients: LateClients,
+    /// When a request last found the queue empty.
+    waiting_since: Instant,
     bytes_max: usize,
     /// The class whose requests start next.
     next_class: usize,
@@ -104,6 +106,7 @@ impl<T> AdmissionControl<T> {
             sends_deferred_since: None,
             waiting: std::array::from_fn(|_| WaitingRequests::new(seed)),
             late_clients: LateClients::new(seed),
+            waiting_since: Instant::default(),
             bytes_max,
             next_class: 0,
             checks_at: Instant::default(),
@@ -117,7 +120,7 @@ impl<T> AdmissionControl<T> {
         let previous = std::mem::replace(&mut self.now, now);
         if self.budget.is_used() {
             self.budget
-                .adjust(now.since(previous), self.is_shedding(), conditions);
+                .adjust(now.since(previous), self.is_behind(), conditions);
         } else if conditions.has_slept {
             self.budget.on_slept();
         }
@@ -183,6 +186,9 @@ impl<T> AdmissionControl<T> {
             }
             return Err(request);
         }
+        if bytes == 0 {
+            self.waiting_since = now;
+        }
         self.counts.delayed += 1;
         self.waiting[traits.class.index()].push(now, traits, request);
         Ok(())
@@ -208,8 +214,13 @@ impl<T> AdmissionControl<T> {
             for class in WorkClass::ALL {
                 let cutoff = match class {
                     WorkClass::Handshake => self.now - limits::ADMISSION_HANDSHAKE_WAIT_MAX,
-                    _ if self.is_shedding() => self.now - limits::ADMISSION_DEADLINE_WHEN_SHEDDING,
-                    _ => self.now - limits::ADMISSION_DEADLINE,
+                    WorkClass::Read
+                        if self.is_shedding()
+                            && self.budget.turn_length > limits::ADMISSION_TURN =>
+                    {
+                        self.now - limits::ADMISSION_READ_DEADLINE_IN_LONG_TURNS
+                    }
+                    _ => self.now - self.deadline(),
                 };
                 let refused = self.waiting[class.index()].expire(cutoff, out, |source| {
                     if class == WorkClass::Registration
@@ -305,9 +316,31 @@ impl<T> AdmissionControl<T> {
     }
 
     fn is_shedding(&self) -> bool {
-        self.counts
-            .refused_at
-            .is_some_and(|at| self.now < at + limits::ADMISSION_SHEDDING_PERIOD)
+        self.counts.refused_at.is_some_and(|at| {
+            self.now < at + self.budget.turn_length + limits::ADMISSION_SHEDDING_PERIOD
+        })
+    }
+
+    fn is_behind(&self) -> bool {
+        self.is_shedding()
+            || self.has_waiting()
+                && self.now >= self.waiting_since + limits::ADMISSION_TURN_WHEN_BEHIND
+    }
+
+    /// The wait after which a request is refused. One long turn does not make a core begin to shed load.
+    fn deadline(&self) -> Duration {
+        let turn = if self.is_shedding() {
+            self.budget
+                .turn_length
+                .max(limits::ADMISSION_TURN_WHEN_BEHIND)
+        } else {
+            self.budget
+                .turn_length
+                .min(limits::ADMISSION_TURN_WHEN_BEHIND)
+        };
+        limits::ADMISSION_REFUSAL_TIME
+            .saturating_sub(3 * turn)
+            .min(limits::ADMISSION_DEADLINE)
     }
 
     fn waiting_of(&self, source: RequestSource, class: WorkClass) -> usize {

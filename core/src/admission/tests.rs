@@ -57,8 +57,11 @@ fn unconfirmed(started: u64) -> TurnConditions {
     }
 }
 
-/// A core on which a read takes a millisecond, and a refusal a tenth of that.
+/// A core on which a read takes a millisecond.
 struct SlowCore {
+    refusal_cost: Duration,
+    /// The cost of a receive and a send, for each connection that has a request in a turn.
+    connection_cost: Duration,
     control: AdmissionControl<(u32, Instant)>,
     now: Instant,
     has_slept: bool,
@@ -77,6 +80,8 @@ impl SlowCore {
 
     fn new() -> Self {
         Self {
+            refusal_cost: MS / 10,
+            connection_cost: Duration::ZERO,
             control: control(),
             now: at(0),
             has_slept: true,
@@ -95,6 +100,7 @@ impl SlowCore {
             };
             self.control.begin_turn(self.now, &conditions);
             let mut decisions = Vec::new();
+            let first = number;
             while sent_at(number) <= self.now {
                 let client = if number % rate == 0 {
                     Self::LIGHT_CLIENT
@@ -113,6 +119,7 @@ impl SlowCore {
                 number += 1;
             }
             self.control.release(&mut decisions);
+            self.now = self.now + self.connection_cost * clients.min(number - first);
             self.carry_out(&decisions, &mut outcomes);
         }
         outcomes
@@ -123,9 +130,13 @@ impl SlowCore {
         decisions: &[AdmissionDecision<(u32, Instant)>],
         outcomes: &mut Outcomes,
     ) {
-        let costs = decisions
-            .iter()
-            .map(|it| if matches!(it, Start(_)) { MS } else { MS / 10 });
+        let costs = decisions.iter().map(|it| {
+            if matches!(it, Start(_)) {
+                MS
+            } else {
+                self.refusal_cost
+            }
+        });
         self.now = self.now + costs.sum::<Duration>().max(MS);
         self.has_slept = decisions.is_empty();
         for decision in decisions {
@@ -156,6 +167,33 @@ fn overload_keeps_most_of_the_capacity_and_every_response_is_in_time() {
         assert!(outcomes.in_time > 16_000, "{clients}: {outcomes:?}");
         assert!(outcomes.longest < IN_TIME, "{clients}: {outcomes:?}");
     }
+}
+
+/// With two requests of each connection in a turn, its capacity is 400 a second.
+fn core_with_costly_sockets() -> SlowCore {
+    SlowCore {
+        refusal_cost: MS / 2,
+        connection_cost: 3 * MS,
+        ..SlowCore::new()
+    }
+}
+
+#[test]
+fn cheap_reads_on_many_connections_keep_half_of_the_capacity() {
+    let mut core = core_with_costly_sockets();
+    core.offer(1_000, 90, 10);
+
+    let outcomes = core.offer(1_000, 90, 20);
+
+    assert!(outcomes.in_time > 200 * 20, "{outcomes:?}");
+    assert!(outcomes.longest < IN_TIME, "{outcomes:?}");
+}
+
+#[test]
+fn a_core_lengthens_its_turns_before_it_refuses() {
+    let outcomes = core_with_costly_sockets().offer(320, 90, 60);
+
+    assert_eq!(outcomes.refused, 0, "{outcomes:?}");
 }
 
 #[test]

@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::TurnConditions;
 use crate::limits;
 
-/// A core that is behind with its sockets starts one in this many arrivals. Reading and refusing are not
-/// free, so starting fewer would gain little time.
+/// Reading and refusing are not free, so starting fewer than one in this many arrivals gains little time.
+/// A core lengthens its turns to start that many, and starts no more while it is behind with its sockets.
 const ARRIVALS_PER_START: u64 = 4;
 /// However long turns are, one in this many starts. A core that only refuses is of no use to anyone.
 const ARRIVALS_PER_START_MAX: u64 = 16;
@@ -19,6 +19,8 @@ pub(super) struct TurnBudget {
     limit: u64,
     spent: u64,
     arrivals: u64,
+    /// The length of the last turn, or zero if the core slept in it.
+    pub(super) turn_length: Duration,
 }
 
 impl Default for TurnBudget {
@@ -27,6 +29,7 @@ impl Default for TurnBudget {
             limit: limits::ADMISSION_STARTS_AFTER_SLEEP,
             spent: 0,
             arrivals: 0,
+            turn_length: Duration::ZERO,
         }
     }
 }
@@ -59,14 +62,15 @@ impl TurnBudget {
 
     #[inline]
     pub(super) fn on_slept(&mut self) {
+        self.turn_length = Duration::ZERO;
         self.limit = self.limit.max(limits::ADMISSION_STARTS_AFTER_SLEEP);
     }
 
-    /// Ends a turn of this length.
+    /// Ends a turn of this length. A core is behind if it refuses requests, or has not emptied its queue for a while.
     pub(super) fn adjust(
         &mut self,
         length: Duration,
-        is_shedding: bool,
+        is_behind: bool,
         conditions: &TurnConditions,
     ) {
         let spent = std::mem::take(&mut self.spent);
@@ -74,15 +78,23 @@ impl TurnBudget {
         if conditions.has_slept {
             return self.on_slept();
         }
-        let target = if is_shedding {
-            limits::ADMISSION_TURN_WHEN_SHEDDING
+        self.turn_length = length;
+        let target = if is_behind {
+            limits::ADMISSION_TURN_WHEN_BEHIND
         } else {
             limits::ADMISSION_TURN
         };
         // A short turn that has not used its budget says nothing about a larger one.
         if spent >= self.limit || spent > 0 && length > target {
-            let fitting = u128::from(spent) * target.as_micros() / length.as_micros().max(1);
-            self.limit = u64::try_from(fitting).unwrap_or(u64::MAX).min(2 * spent);
+            let fitting = |target: Duration| {
+                let count = u128::from(spent) * target.as_micros() / length.as_micros().max(1);
+                u64::try_from(count).unwrap_or(u64::MAX).min(2 * spent)
+            };
+            self.limit = fitting(target);
+            if is_behind {
+                let share = fitting(limits::ADMISSION_TURN_MAX).min(arrivals / ARRIVALS_PER_START);
+                self.limit = self.limit.max(share);
+            }
         }
         if conditions.input_lag > limits::ADMISSION_SOCKET_LAG_MAX && arrivals > 0 {
             self.limit = self.limit.min(arrivals / ARRIVALS_PER_START);

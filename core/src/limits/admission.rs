@@ -7,9 +7,12 @@ pub const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(2);
 /// A request that has not started after this long is refused. That leaves time for the first refusals of an
 /// overload, which come all at once.
 pub const ADMISSION_DEADLINE: Duration = Duration::from_millis(1_750);
-/// The same while a core refuses requests. Its turns are long then, and reading a request, noticing its
-/// deadline and sending the refusal take one each.
-pub const ADMISSION_DEADLINE_WHEN_SHEDDING: Duration = Duration::from_millis(1_250);
+/// A core with long turns refuses earlier, to have the refusal sent this long after the request. Reading a
+/// request, noticing its deadline and sending the refusal take one turn each.
+pub const ADMISSION_REFUSAL_TIME: Duration = Duration::from_millis(2_750);
+/// A saturated core refuses a read after about one turn. Refusing reads can take most of its time, so the
+/// refusals of two long turns must not fall into one.
+pub const ADMISSION_READ_DEADLINE_IN_LONG_TURNS: Duration = Duration::from_millis(550);
 /// While a core refuses requests, it starts none that has waited longer than this. A newer one has the
 /// better chance to be answered in time.
 pub const ADMISSION_WAIT_MAX_WHEN_SHEDDING: Duration = Duration::from_millis(750);
@@ -25,8 +28,10 @@ pub const ADMISSION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The length of a turn that a saturated core aims for. Links and health checks wait this long. A CPU
 /// quota alone can stop a core for over 100 ms.
 pub const ADMISSION_TURN: Duration = Duration::from_millis(250);
-/// The same while it refuses requests. In longer turns, more requests share each receive and send.
-pub const ADMISSION_TURN_WHEN_SHEDDING: Duration = Duration::from_millis(500);
+/// The same once requests have been waiting for that long. In longer turns, more requests share each receive and send.
+pub const ADMISSION_TURN_WHEN_BEHIND: Duration = Duration::from_millis(500);
+/// The same if receiving and refusing would leave little of a shorter turn, as with cheap reads on many connections.
+pub const ADMISSION_TURN_MAX: Duration = Duration::from_millis(900);
 /// Shorter turns with few requests count as one.
 pub const ADMISSION_TURN_MIN: Duration = Duration::from_millis(20);
 /// A core whose sockets have had unread input, or deferred sends, for this long is behind with them.
