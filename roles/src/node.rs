@@ -481,7 +481,7 @@ fn connection_limits(config: &Config) -> ConnectionLimits {
         sockets: session.sockets_max as usize,
         per_address: session.connections_per_ip_max as usize,
         per_app: session.connections_per_app_max as usize,
-        overrides: session.connections_max_of.0.clone(),
+        overrides: session.connection_limits.0.clone(),
         trusted_proxies: config.access.trusted_proxies.0.clone(),
     }
 }

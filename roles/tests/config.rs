@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use rollcall::config::{Config, FlagValue, MaskedString, RawSettings};
 
+#[path = "config/aliases.rs"]
+mod aliases;
 #[path = "config/as_saved.rs"]
 mod as_saved;
 #[path = "config/bad_input.rs"]

@@ -119,7 +119,7 @@ fn a_new_node_gets_slots_once_moves_resume_and_the_replica_count_can_change() {
 /// An operator can trace a change through the logs of the nodes that handled it.
 #[test]
 fn a_change_is_traced_from_the_publisher_to_the_subscriber() {
-    let cluster = Cluster::new().set("log.follow_one_in", 1);
+    let cluster = Cluster::new().set("log.trace_one_in", 1);
     let nodes = cluster.start_all();
     let is_of_third = |service: &String| {
         let id = format!("{service}%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT_GROUP");

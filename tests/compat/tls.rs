@@ -101,7 +101,7 @@ fn the_nacos_rust_client_uses_tls_if_client_certificates_are_optional() {
     let options = Options::cores(1).with_nacos().set("tls.nacos", "require");
     let options = certificates
         .with_client_tls(options)
-        .set("tls.lets_strangers_in", true);
+        .set("tls.client_certificate_optional", true);
     let node = Rollcall::with(options);
     let authority = certificates.file("nodes-ca.pem").display().to_string();
     let known_by = [("NACOS_CLIENT_TLS_CA_CERT".to_owned(), authority)];

@@ -12,6 +12,7 @@ use serde::{Serialize, Serializer};
 mod access;
 mod admin;
 mod advertise;
+mod aliases;
 mod centers;
 mod cluster;
 mod compatibility;
@@ -380,7 +381,8 @@ impl fmt::Display for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.cluster.summary(&self.node))?;
         f.write_str(&self.access_summary())?;
-        f.write_str(&toml::to_string(self).expect("every field is a plain TOML value"))
+        let keys = toml::to_string(self).expect("every field is a plain TOML value");
+        f.write_str(&aliases::annotate(keys))
     }
 }
 

@@ -179,7 +179,9 @@ impl<R: Read + Seek> ExportReader<'_, R> {
         let bytes = self.decompress(file, limits::CONFIG_CONTENT_BYTES_MAX)?;
         let content = saved_text::exact_utf8(bytes).map_err(|why| format!("the content {why}"))?;
         if content.trim_ascii().is_empty() {
-            return Err("the content is empty, which Nacos clients take for no entry".to_owned());
+            return Err(
+                "the content is empty, which Nacos clients treat as a missing entry".to_owned(),
+            );
         }
         let kind = attributes.kind.as_deref();
         let kind = kind.map_or(inferred_kind(data_id), |it| known_kind(it).unwrap_or(it));

@@ -115,7 +115,9 @@ impl CommandClient {
     /// Declares that a node that is down or stopped will not return.
     pub fn forget(&self, node: &str) -> Result<Output, StatusError> {
         self.post_change(&format!("/api/cluster/forget?node={}", escaped(node)))?;
-        Ok(Output::line(format!("Removed {node} from the node tables")))
+        Ok(Output::line(format!(
+            "Removed {node} from the list of nodes"
+        )))
     }
 
     /// Sets how many nodes store each service.

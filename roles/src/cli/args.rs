@@ -159,13 +159,13 @@ pub enum Command {
         #[command(subcommand)]
         subcommand: InstanceCommand,
     },
-    /// Read, change and import the configuration entries that Nacos clients use
+    /// Read, change and import the config entries that Nacos clients use
     Config {
         /// The subcommand
         #[command(subcommand)]
         subcommand: ConfigsCommand,
     },
-    /// Move all slots off a node before you remove it
+    /// Move the data of a node to the others before you remove it
     Drain {
         /// Name, id or address of the node, as shown by `rollcall status`
         node: String,
@@ -176,7 +176,7 @@ pub enum Command {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Remove a node that is down or stopped from the node tables
+    /// Remove a node that is down or stopped from the list of nodes
     Forget {
         /// Name, id or address of the node, as shown by `rollcall status`
         node: String,
@@ -208,7 +208,7 @@ pub enum Command {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Show or set the scale of lastRefTime in Nacos lists
+    /// Show or set the unit of the timestamp (lastRefTime) in Nacos lists
     LastRefTime {
         /// The scale to set; without it, the current one is printed
         #[arg(value_name = "SCALE")]
@@ -226,14 +226,14 @@ pub enum Command {
         #[command(subcommand)]
         subcommand: CenterCommand,
     },
-    /// Save the operator settings and the configuration entries as JSON
+    /// Save the operator settings and the config entries as JSON
     Backup(BackupArgs),
-    /// Restore operator settings and configuration entries from a backup
+    /// Restore operator settings and config entries from a backup
     Restore {
         /// File written by `rollcall backup`, or saved from SOFARegistry's /persistentData/query
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Skip the configuration entries in the file
+        /// Skip the config entries in the file
         #[arg(long)]
         without_configs: bool,
         /// The node to contact
@@ -272,7 +272,7 @@ pub enum Command {
     /// The client commands
     #[command(flatten)]
     Client(ClientCommand),
-    /// Run a local demo with nodes, providers, subscribers and configuration entries
+    /// Run a local demo with nodes, providers, subscribers and config entries
     Demo {
         /// Number of nodes, 1 to 9
         #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
@@ -397,7 +397,7 @@ pub enum AccessCommand {
     RotateKey {
         /// Name of the key
         name: String,
-        /// When the previous secret ends: a duration such as 24h, a time, or 0
+        /// When the previous secret expires: a duration such as 24h, a time, or 0
         #[arg(long, value_name = "TIME", value_parser = PeriodEnd::parse)]
         overlap: PeriodEnd,
         /// File with a password to use instead of a generated secret; `-` is standard input
@@ -453,10 +453,10 @@ pub struct KeyPermissions {
     /// Services that the key may subscribe to
     #[arg(long, value_name = "SERVICE,…")]
     pub subscribe: Option<String>,
-    /// Configuration entries that the key may read
+    /// Config entries that the key may read
     #[arg(long, value_name = "ENTRY,…")]
     pub read_config: Option<String>,
-    /// Configuration entries that the key may create, change and delete
+    /// Config entries that the key may create, change and delete
     #[arg(long, value_name = "ENTRY,…")]
     pub write_config: Option<String>,
     /// Admin role of the key: nothing, read, operate or administer

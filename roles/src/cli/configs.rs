@@ -252,7 +252,9 @@ fn list(client: &CommandClient, args: &ListArgs) -> Result<Output, StatusError> 
         let page = fetch_page(client, filters, &previous)?;
         configs.extend(page.configs);
         if page.next.as_ref() == Some(&previous) {
-            return Err(client.unexpected("the list does not advance"));
+            return Err(
+                client.unexpected("the next page of the list does not follow the previous one")
+            );
         }
         after = page.next;
     }

@@ -218,7 +218,8 @@ impl<'a> ShardReader<'a> {
     fn read(&mut self, folder: &JournalFolder, manifest: &[u8]) -> Result<(), JournalError> {
         let files = folder.list()?;
         if files.contains(&JournalFile::Gap) {
-            let why = "the disk failed: changes may have been pushed that are in no segment";
+            let why =
+                "the disk failed: the journal may lack changes that subscribers have received";
             self.fault(JournalFile::Gap, None, why.to_owned());
         }
         let segments = files.into_iter().filter_map(|file| match file {

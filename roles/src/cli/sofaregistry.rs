@@ -125,7 +125,7 @@ impl SessionServer {
     }
 
     fn parse<T: serde::de::DeserializeOwned>(&self, body: &str) -> Result<T, StatusError> {
-        serde_json::from_str(body).map_err(|_| self.failed("the response is not a digest"))
+        serde_json::from_str(body).map_err(|_| self.failed("the response is not the expected JSON"))
     }
 
     fn failed(&self, why: &str) -> StatusError {

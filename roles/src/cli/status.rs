@@ -450,7 +450,7 @@ mod tests {
 
     #[test]
     fn the_table_lists_nodes_and_faults_name_missing_and_unresponsive_ones() {
-        let status: ClusterStatus = serde_json::from_str(TWO_OF_THREE).expect("as a node tells it");
+        let status: ClusterStatus = serde_json::from_str(TWO_OF_THREE).expect("a valid status");
 
         let table = status.summary().as_str().to_owned();
 
@@ -525,7 +525,7 @@ mod tests {
         let json = r#"{"cluster":"prod","inStep":true,"troubles":[],"nodes":[],
             "slots":{"count":16384,"moving":5,"incomplete":0,"notLevel":0,"short":7,"areKept":true}}"#;
 
-        let status: ClusterStatus = serde_json::from_str(json).expect("as a node tells it");
+        let status: ClusterStatus = serde_json::from_str(json).expect("a valid status");
 
         assert!(status.faults().is_empty());
         assert_eq!(status.blockers(), ["7 slots are under-replicated"]);

@@ -151,7 +151,7 @@ impl BoundPorts {
 fn http_admission(config: &Config) -> Arc<Admission> {
     Admission::new(ConnectionLimits {
         per_address: config.session.connections_per_ip_max as usize,
-        overrides: config.session.connections_max_of.0.clone(),
+        overrides: config.session.connection_limits.0.clone(),
         trusted_proxies: config.access.trusted_proxies.0.clone(),
         ..ConnectionLimits::default()
     })

@@ -50,7 +50,15 @@ error: the command, like the node, prints one line for each error and exits with
 reads the TLS files and the data directory as a start does, and exits with 69 if the node would refuse them. What depends on
 the host or the user, such as a port in use, is a warning; with `--strict` it is an error too.
 
-On SIGHUP a node reloads `[log] filter`, `[log] follow_one_in` and the TLS files. Other changes need a restart.
+Three keys have an alias, which works in files and variables. `check-config` prints the alias, because scripts may depend on it.
+
+| Key | Alias |
+|---|---|
+| `[session] connection_limits` | `connections_max_of` |
+| `[tls] client_certificate_optional` | `lets_strangers_in` |
+| `[log] trace_one_in` | `follow_one_in` |
+
+On SIGHUP a node reloads `[log] filter`, `[log] trace_one_in` and the TLS files. Other changes need a restart.
 
 If a configured Bolt or HTTP listener uses the default port of a Nacos or DNS listener, that Nacos or DNS listener is turned
 off with a warning. Warnings appear in the log, in `rollcall status` and in the console.

@@ -91,7 +91,9 @@ impl ConfigRecord {
     pub fn to_entry(&self, now_ms: u64) -> Result<ConfigEntry, String> {
         let key = key(&self.namespace, &self.group, &self.data_id)?;
         if self.content.trim_ascii().is_empty() {
-            return Err("the content is empty, which Nacos clients take for no entry".to_owned());
+            return Err(
+                "the content is empty, which Nacos clients treat as a missing entry".to_owned(),
+            );
         }
         let kind = self.kind.as_deref();
         let attributes = ConfigAttributes {

@@ -198,7 +198,7 @@ fn confirm_deletion(context: &PageContext<'_>) -> Result<Markup, ApiError> {
         p.subject { b { (key.data_id()) } span.soft { " in group " (key.group()) " of namespace " (Namespace::OfConfig.show(context, key.namespace())) } }
         p { "Listeners are notified at once. " @if has_history {
             "You can restore the entry as long as the history keeps it."
-        } @else { "The history has not begun, so you may be unable to undo this." } }
+        } @else { "The history is not being recorded yet, so you may be unable to undo this." } }
         @if context.configs.may_write(&key) {
             form method="post" action=(target) {
                 button.grave { "Delete entry" }

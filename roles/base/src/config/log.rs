@@ -16,7 +16,8 @@ pub struct LogConfig {
     /// The format of log lines.
     pub format: LogFormat,
     /// One in this many services is traced from the publisher to the subscribers; 0 traces none.
-    pub follow_one_in: u32,
+    #[serde(rename = "follow_one_in")]
+    pub trace_one_in: u32,
 }
 
 impl LogConfig {
@@ -31,7 +32,7 @@ impl LogConfig {
                 LogFormat::Auto,
                 "must be auto, human or json",
             ),
-            follow_one_in: settings.number("log", "follow_one_in", 0, 0..=1_000_000),
+            trace_one_in: settings.number("log", "trace_one_in", 0, 0..=1_000_000),
         }
     }
 }

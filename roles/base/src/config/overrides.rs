@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::error::SettingOrigin;
-use super::{items, units};
+use super::{aliases, items, units};
 
 /// The values of the file, by section and key.
 #[derive(Debug, Default)]
@@ -25,6 +25,7 @@ impl Overrides {
             value,
             overridden_by: None,
         };
+        let key = aliases::resolve(section, key);
         self.0.insert((section.to_owned(), key.to_owned()), value);
     }
 

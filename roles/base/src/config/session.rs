@@ -37,7 +37,8 @@ pub struct SessionConfig {
     /// The maximum number of Nacos connections of one application; 0 means no limit.
     pub connections_per_app_max: u32,
     /// Limits for individual addresses and applications, which override the two limits above.
-    pub connections_max_of: ConnectionLimitOverrides,
+    #[serde(rename = "connections_max_of")]
+    pub connection_limits: ConnectionLimitOverrides,
     /// The time over which a stopping node disconnects its clients.
     #[serde(rename = "drain_ms", serialize_with = "as_millis")]
     pub drain: Duration,
@@ -96,9 +97,9 @@ impl SessionConfig {
                 0,
                 0..=10_000_000,
             ),
-            connections_max_of: settings.parsed(
+            connection_limits: settings.parsed(
                 section,
-                "connections_max_of",
+                "connection_limits",
                 ConnectionLimitOverrides::default(),
                 "must be a list of name=limit entries, such as [\"10.0.0.7=100\", \"shop=20\"]",
             ),

@@ -17,7 +17,7 @@ use rollcall_core::encoding::saved_text;
 
 use super::error::{ConfigError, ConfigErrors, SettingOrigin, environment_variable};
 use super::overrides::Overrides;
-use super::{data_dir, misspelled, units};
+use super::{aliases, data_dir, misspelled, units};
 
 /// The prefix of environment variables that are settings: `ROLLCALL__SECTION__KEY`.
 pub(super) const ENVIRONMENT_PREFIX: &str = "ROLLCALL__";
@@ -170,10 +170,18 @@ impl RawSettings {
     }
 
     fn insert(&mut self, origin: SettingOrigin, section: &str, key: &str, value: String) {
-        self.values.insert(
-            (section.to_owned(), key.to_owned()),
-            RawSetting { origin, value },
-        );
+        let key = aliases::resolve(section, key);
+        let entry = (section.to_owned(), key.to_owned());
+        if let Some(alias) = aliases::of(section, key)
+            && let Some(earlier) = self.values.get(&entry)
+            && earlier.origin.rank() == origin.rank()
+            && earlier.origin != origin
+        {
+            self.conflict(format!(
+                "[{section}] {key} and its alias {alias} are both set: remove one of the two"
+            ));
+        }
+        self.values.insert(entry, RawSetting { origin, value });
     }
 
     /// The parsed value of a key, or `default`. `must` is the error text that describes valid

@@ -27,7 +27,8 @@ pub struct TlsConfig {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_authority: Option<PathBuf>,
     /// Whether TLS clients may connect without a certificate although `client_authority` is set.
-    pub lets_strangers_in: bool,
+    #[serde(rename = "lets_strangers_in")]
+    pub client_certificate_optional: bool,
     /// The TLS mode of the Bolt port.
     pub bolt: TlsMode,
     /// The TLS mode of the session, meta and data HTTP ports.
@@ -72,9 +73,9 @@ impl TlsConfig {
             key,
             authority,
             client_authority,
-            lets_strangers_in: settings.parsed(
+            client_certificate_optional: settings.parsed(
                 section,
-                "lets_strangers_in",
+                "client_certificate_optional",
                 false,
                 "must be true or false",
             ),
@@ -119,7 +120,7 @@ impl TlsConfig {
             key: self.key.clone()?,
             clients: self.client_authority.clone().map(|authority| ClientFiles {
                 authority,
-                allows_anonymous: self.lets_strangers_in,
+                allows_anonymous: self.client_certificate_optional,
             }),
             nodes: self
                 .authority
@@ -153,7 +154,7 @@ impl TlsConfig {
         {
             let [certificate, key] =
                 ["client.pem", "client.key"].map(|it| authority.with_file_name(it));
-            if self.lets_strangers_in {
+            if self.client_certificate_optional {
                 trust.identity = None;
             } else if certificate.exists() {
                 trust.identity = Some((certificate, key));
@@ -164,7 +165,7 @@ impl TlsConfig {
 
     /// Whether a port in this mode requires a verified client certificate.
     pub(super) fn requires_client_certificate(&self, mode: TlsMode) -> bool {
-        let verifies_clients = self.client_authority.is_some() && !self.lets_strangers_in;
+        let verifies_clients = self.client_authority.is_some() && !self.client_certificate_optional;
         mode == TlsMode::Require && verifies_clients
     }
 

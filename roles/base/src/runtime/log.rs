@@ -48,7 +48,7 @@ pub fn start(config: &LogConfig, source: LogConfigSource) -> io::Result<()> {
     std::thread::Builder::new()
         .name("log".to_owned())
         .spawn(move || write_lines(&lines, is_json, io::stderr()))?;
-    change_trace::set_sample_rate(config.follow_one_in);
+    change_trace::set_sample_rate(config.trace_one_in);
     QUEUE
         .set(queue.clone())
         .expect("logging is initialized only once");
@@ -79,14 +79,14 @@ pub fn reload_config() {
     };
     let LogConfig {
         filter,
-        follow_one_in,
+        trace_one_in,
         ..
     } = config;
-    change_trace::set_sample_rate(follow_one_in);
+    change_trace::set_sample_rate(trace_one_in);
     let changed = handle.reload(filter.to_env_filter());
     match changed {
         Ok(()) => {
-            tracing::info!(target: "rollcall::log", %filter, follow_one_in, "log settings reloaded")
+            tracing::info!(target: "rollcall::log", %filter, follow_one_in = trace_one_in, "log settings reloaded")
         }
         Err(error) => {
             tracing::error!(target: "rollcall::log", %error, "cannot change the log filter")

@@ -16,7 +16,8 @@ impl Gateway {
     ) -> Result<String, Refusal> {
         // Entries do not show which protocol registered them.
         if self.visibility.is_isolated {
-            let message = "the protocols are isolated, so only the admin API serves the history";
+            let message =
+                "[nacos] shares_services is false, so only the admin API serves the history";
             return Err(Refusal::new(RefusalKind::Denied, message));
         }
         let request = ControlRequest::History(Box::new(filter.with_service(grant.service())));

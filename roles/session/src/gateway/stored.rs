@@ -164,7 +164,7 @@ impl StoredInstances {
     fn log_no_room(&self, service: &DataInfoId) {
         if self.gateway.stored_log.allow().is_some() {
             let service = service.data_id();
-            let reason = "the list has reached its limit of bytes or zones";
+            let reason = "the list of the service is too large or has too many zones";
             tracing::warn!(target: "rollcall::nacos::persistent", reason, service, "cannot publish a persistent instance; retrying");
         }
     }

@@ -21,7 +21,7 @@ pub struct BackupArgs {
         conflicts_with = "file"
     )]
     pub output: Option<PathBuf>,
-    /// Omit the configuration entries
+    /// Omit the config entries
     #[arg(long)]
     pub without_configs: bool,
     /// Succeed even if the node has no Raft leader and may lack recent changes

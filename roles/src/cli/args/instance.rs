@@ -45,7 +45,7 @@ pub enum InstanceCommand {
         #[arg(long, value_name = "KEY")]
         remove: Vec<String>,
     },
-    /// Lift the override, so that the instance is listed as it registered
+    /// Undo all changes to the state, weight and metadata of an instance
     Lift(InstanceArgs),
     /// List the overrides of all services
     Overrides {

@@ -40,7 +40,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall journal",
         details: "Prints the segments, record counts, live and dead bytes, and any damage. It only reads, so it is safe\n\
-                  while a node uses the directory. A torn tail left by a killed node does not count as damage.",
+                  while a node uses the directory. An incomplete last write of a killed node does not count as damage.",
         examples: &["rollcall journal rollcall.data --verify"],
     },
     HelpTopic {
@@ -78,7 +78,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall instance",
-        details: "These commands work for instances of every protocol. Each change is an override, which all consumers obey. It\n\
+        details: "These commands work for instances of every protocol. Each change is an override, which applies to all consumers. It\n\
                   survives re-registration and restarts. It ends when it is lifted, when the provider deregisters, or 60 seconds\n\
                   after the instance is gone, unless an operator pinned it.\n\n\
                   An operator may change any instance, and an access key those that it registered.",
@@ -176,7 +176,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         path: "rollcall config import",
         details: "The whole file is checked before anything is stored. Entries that are too large, empty or not\n\
                   UTF-8 are named, and stop the import unless you pass `--skip-invalid`. An entry that already exists with the\n\
-                  same content and attributes is no conflict, so it is safe to repeat an interrupted import.",
+                  same content and attributes is not a conflict, so it is safe to repeat an interrupted import.",
         examples: &[
             "rollcall config import nacos_config_export.zip --namespace prod --dry-run",
             "rollcall config import nacos_config_export.zip --namespace prod --on-conflict overwrite",
@@ -295,9 +295,9 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     },
     HelpTopic {
         path: "rollcall backup",
-        details: "The backup holds switches, the blacklist, persistent data, access keys, disabled clients and configuration\n\
+        details: "The backup holds switches, the blacklist, persistent data, access keys, disabled clients and config\n\
                   entries. It does not hold the registrations of connected clients. A failure keeps the previous file.\n\n\
-                  Without the permission to read all configuration entries, the backup omits them, and the command warns.",
+                  Without the permission to read all config entries, the backup omits them, and the command warns.",
         examples: &["rollcall backup operators.json"],
     },
     HelpTopic {
@@ -340,7 +340,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
                   The first key locks out clients without a key, unless a key named `anonymous` admits them.\n\n\
                   Each admin role includes the previous one: `read` views clients and settings, `operate` changes switches,\n\
                   clients and rebalancing, and `administer` changes keys, nodes and data centers. Only `administer` includes\n\
-                  the content of configuration entries. Over HTTP, send the key as\n\
+                  the content of config entries. Over HTTP, send the key as\n\
                   `Authorization: Bearer NAME:SECRET`, or use a client certificate with the key's name.",
         examples: &[
             "rollcall access add-key orders --publish 'com.example.Orders*' --subscribe '*'",
@@ -454,7 +454,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         path: "rollcall demo",
         details: "The nodes use the default ports and a temporary data directory. If a port is taken, they use another loopback\n\
                   address, or the demo exits with 1. It never contacts a node that it did not start.\n\n\
-                  Providers with metadata start, stop and crash, and configuration entries change. The demo prints what\n\
+                  Providers with metadata start, stop and crash, and config entries change. The demo prints what\n\
                   subscribers receive, and a token for signing in to the console. Press Ctrl-C to stop everything.",
         examples: &["rollcall demo --nodes 3"],
     },
@@ -466,7 +466,7 @@ pub(super) const TOPICS: &[HelpTopic] = &[
     HelpTopic {
         path: "rollcall completions",
         details: "The script completes commands and flags, and asks a node for the names of services, instances, nodes, keys and\n\
-                  configuration entries.",
+                  config entries.",
         examples: &["source <(rollcall completions bash)"],
     },
     HelpTopic {

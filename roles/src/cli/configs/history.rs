@@ -160,7 +160,11 @@ fn fetch_list(
         match page.next {
             None => return Ok((versions, false)),
             Some(next) if below.is_none_or(|it| next < it) => below = Some(next),
-            Some(_) => return Err(client.unexpected("the list does not advance").into()),
+            Some(_) => {
+                return Err(client
+                    .unexpected("the next page of the list does not follow the previous one")
+                    .into());
+            }
         }
     }
     Ok((versions, true))

@@ -377,7 +377,7 @@ pub(super) mod tests {
             subscribers: 7,
         };
         TopSample {
-            status: serde_json::from_value(status).expect("as a node tells it"),
+            status: serde_json::from_value(status).expect("a valid status"),
             node: None,
             load: NodeLoad {
                 up_ms: seconds * 1_000,
