@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod fleet;
+mod guides;
 mod overload;
 mod persistent;
 mod sdks;

@@ -481,7 +481,8 @@ fn collect(path: &Path, files: &mut BTreeSet<PathBuf>) {
     }
 }
 
-pub(crate) fn run(command: &mut Command) {
+/// Runs a build command, and fails the test with its output unless it succeeds.
+pub fn run(command: &mut Command) {
     let output = command
         .stdin(Stdio::null())
         .output()

@@ -5,12 +5,11 @@ use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
 use std::process::{Child, Command, Stdio};
 
+use rollcall_tests::manual::{Step, is_match};
 use rollcall_tests::program::binary;
 use rollcall_tests::{ClientKind, Network, RawClient, Registration, SimClient, eventually, http};
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::readme::{Step, is_match};
 
 const PAGE: &str = include_str!("../../docs/operations/migrating-from-sofaregistry.md");
 const PEER: &str = concat!(

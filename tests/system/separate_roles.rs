@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use rollcall_tests::manual::{Step, is_match};
 use rollcall_tests::systemd::SystemdHost;
 use rollcall_tests::{ClientKind, SimClient, eventually, http, package};
-
-use crate::readme::{Step, is_match};
 
 const PAGE: &str = include_str!("../../docs/operations/separate-roles.md");
 const UNIT: &str = include_str!("../../tuning/systemd/rollcall.service");

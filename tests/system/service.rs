@@ -3,10 +3,9 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use rollcall_tests::manual::Step;
 use rollcall_tests::systemd::SystemdHost;
 use rollcall_tests::{Certificates, RawClient, Registration, eventually, http};
-
-use crate::readme::Step;
 
 const CLIENTS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9600);
 const META: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9615);
