@@ -17,7 +17,7 @@ fn at(address: &str) -> SocketAddr {
 }
 
 fn follow(host: &SystemdHost, step: &Step) {
-    let Step { script, shown } = step;
+    let Step { script, shown, .. } = step;
     let run = || {
         host.shell(script)
             .unwrap_or_else(|error| panic!("`{script}` failed: {error}"))
