@@ -1,6 +1,8 @@
 //! `rollcall import-nacos`, and running clients that move from Nacos to a cluster.
 
+mod checks;
 mod guides;
+mod responder;
 mod stand_in;
 
 use std::process::{Child, Command};
@@ -13,7 +15,8 @@ use rollcall_tests::{
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use stand_in::{PASSWORD, SIGNING_KEY, StandIn, USER};
+use responder::NacosRelease;
+use stand_in::{PASSWORD, SIGNING_KEY, StandIn, TOKEN, USER};
 
 const GROUP: &str = "DEFAULT_GROUP";
 /// The two Java clients, and a provider that never moves.
@@ -110,6 +113,38 @@ fn config(node: &Rollcall, line: &str) -> Option<String> {
         .ok()
 }
 
+fn backup(node: &Rollcall) -> String {
+    Cli::line("backup").at(node.addresses.meta).ok()
+}
+
+fn accept_tokens(node: &Rollcall, signing_key: &str) {
+    let file = NamedTempFile::new().expect("a temporary file");
+    std::fs::write(file.path(), signing_key).expect("a writable file");
+    let path = file.path().to_string_lossy();
+    run_access_ok(
+        node,
+        &["accept-nacos-tokens", "--until", "6h", "--key-file", &path],
+    );
+}
+
+/// Sends a request for the first provider, with the token that it got from Nacos. Returns the status.
+fn send_as_provider(node: &Rollcall, method: &str, parameters: &str) -> u16 {
+    let path = format!(
+        "/nacos/v1/ns/instance?accessToken={TOKEN}&serviceName=shop&ip=127.1.0.1&port=80&{parameters}"
+    );
+    http::request(node.nacos(), method, &path, None).status
+}
+
+fn wait_for_enabled(node: &Rollcall, is_enabled: bool) {
+    eventually(
+        &format!("the only provider has enabled={is_enabled}"),
+        || {
+            instances(node, "shop")
+                .is_some_and(|it| it.len() == 1 && it[0]["enabled"] == is_enabled)
+        },
+    );
+}
+
 /// Asserts that the server's list, and every list that the client has received, has each provider once.
 fn assert_whole_lists(client: &mut SimClient) {
     let queried = client.peek("all").into_values().flatten().collect();
@@ -126,7 +161,7 @@ fn assert_whole_lists(client: &mut SimClient) {
 
 #[test]
 fn running_java_clients_move_to_a_cluster_without_a_shorter_list_or_a_lost_change() {
-    let (mut nacos, cluster) = (StandIn::start(), Cluster::new());
+    let (mut nacos, cluster) = (StandIn::start(NacosRelease::V2), Cluster::new());
     let mut nodes = cluster.start_all_with_nacos();
     nacos.publish(GROUP, "app", "first");
     nacos.change(
@@ -142,17 +177,8 @@ fn running_java_clients_move_to_a_cluster_without_a_shorter_list_or_a_lost_chang
         client.subscribe("all", "shop", "global");
         client.config_until("app", Some("first"));
     }
-    let key = cluster.secret(SIGNING_KEY);
-    run_access_ok(
-        &nodes[0],
-        &[
-            "accept-nacos-tokens",
-            "--until",
-            "6h",
-            "--key-file",
-            &key.to_string_lossy(),
-        ],
-    );
+    accept_tokens(&nodes[0], SIGNING_KEY);
+    nacos.responder().stop_udp_pushes();
     let follower = Follower::start(nacos.import(&nodes), "5m", "you can switch the clients");
     wait_for_counts(&nodes[1], 3, 0);
 
@@ -235,19 +261,32 @@ fn assert_user_registers_offline(node: &Rollcall) {
 }
 
 #[test]
-fn a_repeated_import_follows_nacos_and_keeps_what_changed_in_rollcall() {
-    let (nacos, node) = (StandIn::start(), super::node(1));
+fn a_repeated_import_follows_nacos_1_and_keeps_what_changed_in_rollcall() {
+    repeat_import(NacosRelease::V1);
+}
+
+#[test]
+fn a_repeated_import_follows_nacos_2_and_keeps_what_changed_in_rollcall() {
+    repeat_import(NacosRelease::V2);
+}
+
+#[test]
+fn a_repeated_import_follows_nacos_3_and_keeps_what_changed_in_rollcall() {
+    repeat_import(NacosRelease::V3);
+}
+
+fn repeat_import(release: NacosRelease) {
+    let (nacos, node) = (StandIn::start(release), super::node(1));
     let import = || nacos.import(std::slice::from_ref(&node));
     fill(&nacos);
-    let backup = || Cli::line("backup").at(node.addresses.meta).ok();
-    let empty = backup();
+    let empty = backup(&node);
     assert!(
         import()
             .arg("--dry-run")
             .ok()
             .contains("Config entries: 5 to copy")
     );
-    assert_eq!(backup(), empty);
+    assert_eq!(backup(&node), empty);
 
     let summary = import().ok();
 

@@ -1,37 +1,46 @@
-//! A stand-in for Nacos: a node without keys behind relays that add the users, tokens and identity of Nacos 2.5.1.
+//! A stand-in for Nacos: a node without keys, behind relays that answer where Nacos differs from it.
 
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use rollcall_tests::relay::Direction;
 use rollcall_tests::{Cli, Relay, Rollcall, http};
-use serde_json::json;
+
+use super::responder::{NacosRelease, NacosResponder};
 
 pub(super) const USER: &str = "shop";
 pub(super) const PASSWORD: &str = "an-old-password";
 pub(super) const SIGNING_KEY: &str = "dGhlIGtleSBvZiB0aGUgc3RhbmQtaW4gZm9yIE5hY29z";
-const PASSWORD_HASH: &str = "$2a$04$6xSMfW7Ux8TCIrBC5h6CIOLFezvx6wfaFMnxghc28Rz27f2Lo06lK";
+pub(super) const PASSWORD_HASH: &str =
+    "$2a$04$6xSMfW7Ux8TCIrBC5h6CIOLFezvx6wfaFMnxghc28Rz27f2Lo06lK";
 /// The token of that user, signed with that key. It expires in 2100.
-const TOKEN: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJzaG9wIiwiZXhwIjo0MTAyNDQ0ODAwfQ.Ua57uMnFmncpGxnIFV8tccW7unc0tZls7Xt3267rr6E";
+pub(super) const TOKEN: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJzaG9wIiwiZXhwIjo0MTAyNDQ0ODAwfQ.Ua57uMnFmncpGxnIFV8tccW7unc0tZls7Xt3267rr6E";
 
 pub(super) struct StandIn {
     pub(super) node: Rollcall,
     /// The address that the command reads.
     pub(super) own_address: Relay,
+    responder: Arc<Mutex<NacosResponder>>,
 }
 
 impl StandIn {
-    pub(super) fn start() -> Self {
+    pub(super) fn start(release: NacosRelease) -> Self {
         let node = crate::nacos::node(1);
+        let responder = Arc::new(Mutex::new(NacosResponder::new(release, &node)));
         Self {
-            own_address: address_for(node.nacos()),
+            own_address: address_for(&node, &responder),
             node,
+            responder,
         }
+    }
+
+    pub(super) fn responder(&self) -> MutexGuard<'_, NacosResponder> {
+        self.responder.lock().expect("an unpoisoned lock")
     }
 
     /// An address for clients. Once it leads elsewhere, it is a plain TCP proxy.
     pub(super) fn address(&self) -> Relay {
-        address_for(self.node.nacos())
+        address_for(&self.node, &self.responder)
     }
 
     pub(super) fn change(&self, method: &str, path: &str) {
@@ -64,19 +73,23 @@ impl StandIn {
     }
 }
 
-fn address_for(node: SocketAddr) -> Relay {
+fn address_for(node: &Rollcall, responder: &Arc<Mutex<NacosResponder>>) -> Relay {
+    let (node, responder) = (node.nacos(), Arc::clone(responder));
     Relay::with_filter(node.ip(), node, move |connection| {
         let (is_nacos, is_answered) = (
             connection.server.peer_addr()? == node,
             AtomicBool::new(false),
         );
+        let responder = Arc::clone(&responder);
         Ok(Box::new(move |direction, bytes| {
             if is_answered.load(Ordering::SeqCst) {
                 return Ok(());
             }
             let request = (is_nacos && direction == Direction::ToServer)
                 .then(|| String::from_utf8_lossy(bytes));
-            let Some((status, body)) = request.and_then(|it| answer(node, &it)) else {
+            let answer =
+                request.and_then(|it| responder.lock().expect("an unpoisoned lock").answer(&it));
+            let Some((status, body)) = answer else {
                 return connection.send(direction, bytes);
             };
             is_answered.store(true, Ordering::SeqCst);
@@ -87,30 +100,4 @@ fn address_for(node: SocketAddr) -> Relay {
             connection.send(Direction::ToClient, response.as_bytes())
         }))
     })
-}
-
-/// The response to a request that the node would not answer as Nacos does.
-fn answer(node: SocketAddr, request: &str) -> Option<(u16, String)> {
-    let target = request.split(' ').nth(1)?;
-    let body = match target.strip_prefix("/nacos/v1/")?.split('?').next()? {
-        "auth/login" | "auth/users/login" => json!({"accessToken": TOKEN, "tokenTtl": 18_000}),
-        "console/server/state" => json!({"version": "2.5.1", "auth_enabled": "true"}),
-        _ if !request.contains("rollcall-import-nacos") => return None,
-        _ if !request.starts_with("GET ") || !request.contains(TOKEN) => {
-            return Some((403, String::new()));
-        }
-        "auth/users" => json!({"pageItems": [{"username": USER, "password": PASSWORD_HASH}]}),
-        "auth/roles" => json!({"pageItems": [{"username": USER, "role": "apps"}]}),
-        "auth/permissions" => {
-            json!({"pageItems": [{"role": "apps", "resource": ":*:*", "action": "rw"}]})
-        }
-        _ if target.contains("show=all") && http::get(node, target).status == 404 => {
-            return Some((200, String::new()));
-        }
-        _ if target.contains("search=") && target.contains("tenant=public") => {
-            json!({"pageItems": []})
-        }
-        _ => return None,
-    };
-    Some((200, body.to_string()))
 }

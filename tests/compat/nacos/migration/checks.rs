@@ -1,0 +1,120 @@
+//! What the command checks before a switch, and what it leaves behind.
+
+use std::slice;
+
+use rollcall_tests::{Rollcall, eventually, http};
+use serde_json::Value;
+
+use super::responder::NacosRelease;
+use super::stand_in::{SIGNING_KEY, StandIn};
+use super::{
+    Follower, LONG_LIVED, accept_tokens, backup, fill, instances, send_as_provider,
+    wait_for_counts, wait_for_enabled,
+};
+
+const OTHER_SIGNING_KEY: &str = "YW5vdGhlciBrZXksIHdoaWNoIE5hY29zIGRvZXMgbm90IHVzZQ==";
+
+/// A filled Nacos and an empty node, after the guide's steps that precede `--follow`.
+fn prepared() -> (StandIn, Rollcall) {
+    let (nacos, node) = (StandIn::start(NacosRelease::V2), crate::nacos::node(1));
+    fill(&nacos);
+    nacos.responder().stop_udp_pushes();
+    accept_tokens(&node, SIGNING_KEY);
+    (nacos, node)
+}
+
+fn start_following(nacos: &StandIn, node: &Rollcall) -> Follower {
+    let follower = Follower::start(nacos.import(slice::from_ref(node)), "5m", "Following Nacos");
+    assert!(follower.log().contains("you can switch the clients"));
+    follower
+}
+
+/// Runs `--verify`, asserts its verdict and that it changes nothing, and returns the differences.
+#[track_caller]
+fn verify(nacos: &StandIn, node: &Rollcall, is_safe: bool) -> String {
+    let before = backup(node);
+    let output = nacos
+        .import(slice::from_ref(node))
+        .args(["--verify", "--json"])
+        .output();
+
+    assert_eq!(
+        output.status.code(),
+        Some(i32::from(!is_safe)),
+        "{output:?}"
+    );
+    assert_eq!(backup(node), before);
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let mut events = printed
+        .lines()
+        .map(|it| serde_json::from_str::<Value>(it).expect("a line of JSON"));
+    let verdict = events
+        .find(|it| it["event"] == "verified")
+        .expect("a verdict");
+    assert_eq!(verdict["safe"], is_safe, "{verdict}");
+    verdict["differences"].to_string()
+}
+
+#[test]
+fn verify_succeeds_only_if_both_sides_agree_and_the_tokens_work() {
+    let (nacos, node) = prepared();
+    let differences = verify(&nacos, &node, false);
+    for missing in ["followed", "127.1.0.1:80"] {
+        assert!(differences.contains(missing), "{differences}");
+    }
+
+    let _follower = start_following(&nacos, &node);
+    wait_until_unpinned(&node);
+    assert_eq!(verify(&nacos, &node, true), "[]");
+
+    accept_tokens(&node, OTHER_SIGNING_KEY);
+    let differences = verify(&nacos, &node, false);
+    assert!(differences.contains("accept-nacos-tokens"), "{differences}");
+}
+
+fn wait_until_unpinned(node: &Rollcall) {
+    eventually("the offline state is not pinned", || {
+        let listed = http::get(node.addresses.session, "/api/instances/overrides");
+        listed.json()["overrides"][0]["pinned"] == false
+    });
+}
+
+#[test]
+fn a_moved_instance_stays_offline_until_its_owner_enables_it() {
+    let (nacos, node) = prepared();
+    let _follower = start_following(&nacos, &node);
+    wait_until_unpinned(&node);
+
+    assert_eq!(send_as_provider(&node, "POST", LONG_LIVED), 200);
+    wait_for_counts(&node, 0, 1);
+    wait_for_enabled(&node, false);
+
+    assert_eq!(send_as_provider(&node, "PUT", "enabled=true"), 200);
+    wait_for_enabled(&node, true);
+}
+
+#[test]
+fn a_garbled_response_fails_the_import_and_deletes_nothing() {
+    let (nacos, node) = prepared();
+    let import = || nacos.import(slice::from_ref(&node));
+    import().ok();
+    let copied = backup(&node);
+
+    for (part, body) in [
+        ("console/namespaces", "<html>"),
+        ("cs/history/configs", ""),
+        ("show=all", "{}"),
+        ("catalog/services", "[{}]"),
+        ("catalog/instances", r#"{"list":["#),
+        ("auth/users?", r#"{"totalCount":1,"pageItems":[]}"#),
+    ] {
+        nacos.responder().garble(part, body);
+        let output = import().output();
+
+        assert_eq!(output.status.code(), Some(1), "{part}: {output:?}");
+        assert_eq!(backup(&node), copied, "{part}");
+        eventually("the persistent instance is listed", || {
+            instances(&node, "db").is_some_and(|it| it.len() == 1)
+        });
+    }
+}
