@@ -1,7 +1,11 @@
 //! Decides which instances of Nacos have a placeholder in Rollcall.
 //!
 //! An instance that leaves Nacos, or turns unhealthy there, may be on its way to Rollcall, so its placeholder stays as it is for
-//! a grace period. Once its client has registered in Rollcall, the list of Nacos is outdated for that address.
+//! a grace period. Only a list of Nacos starts that period, so a slow or unreachable Nacos ends no placeholder. Once a client has
+//! registered in Rollcall, the list of Nacos is outdated for its address.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,13 +42,25 @@ pub struct ListedInstance {
     pub instance: Instance,
 }
 
+/// How far the instances have moved. The lists are sorted.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MoveProgress {
+    /// The number of addresses that clients have registered in Rollcall.
+    pub moved: usize,
+    /// The address of each placeholder.
+    pub waiting: Vec<(DataInfoId, InstanceAddress)>,
+    /// The addresses that left Nacos, and whose placeholder ended before a client registered them in Rollcall.
+    pub lost: Vec<(DataInfoId, InstanceAddress)>,
+}
+
 #[derive(Debug)]
 struct Placeholder {
     address: InstanceAddress,
     instance: Instance,
-    seen_at: Instant,
-    /// When Nacos last listed it as healthy.
-    healthy_at: Option<Instant>,
+    /// The end of its grace period. It then turns unhealthy if Nacos lists it, and ends otherwise.
+    deadline: Option<Instant>,
+    /// Whether the last list of Nacos had it.
+    is_listed: bool,
     /// `None` while it has to be sent.
     sent_at: Option<Instant>,
     /// Whether Rollcall may have it.
@@ -59,6 +75,11 @@ struct MirroredService {
     moved: BTreeSet<InstanceAddress>,
     /// When such a registration ended, for as long as Nacos may still list it.
     stopped: BTreeMap<InstanceAddress, Instant>,
+    /// The moved or stopped addresses that Nacos has ceased to list as healthy. If it does so again, the client has gone back.
+    /// The time is that of the last list at which the address was moved or stopped.
+    left: BTreeMap<InstanceAddress, Instant>,
+    /// When the last placeholder of an address ended without a replacement.
+    lost: BTreeMap<InstanceAddress, Instant>,
 }
 
 /// The placeholders of all services.
@@ -69,12 +90,12 @@ pub struct Mirror {
 }
 
 impl Placeholder {
-    fn new(now: Instant, address: InstanceAddress, instance: Instance) -> Self {
+    fn new(address: InstanceAddress, instance: Instance) -> Self {
         Self {
             address,
-            seen_at: now,
-            healthy_at: instance.healthy.then_some(now),
             instance,
+            deadline: None,
+            is_listed: true,
             sent_at: None,
             was_offered: false,
             is_replaced: false,
@@ -82,17 +103,40 @@ impl Placeholder {
     }
 
     fn follow(&mut self, now: Instant, grace: Duration, mut instance: Instance) {
-        (self.seen_at, self.is_replaced) = (now, false);
-        self.healthy_at = instance.healthy.then_some(now).or(self.healthy_at);
-        instance.healthy = self.healthy_at.is_some_and(|at| now.since(at) < grace);
+        (self.is_listed, self.is_replaced) = (true, false);
+        if instance.healthy {
+            self.deadline = None;
+        } else if self.instance.healthy {
+            // The time that Nacos took to notice the silence is part of the grace period.
+            let silence = HeartbeatTimer::Unhealthy.of(&instance) + limits::IMPORT_HEALTH_DELAY;
+            let rest = hold(grace).saturating_sub(silence).max(grace / 3);
+            self.deadline.get_or_insert(now + rest);
+            instance.healthy = true;
+        }
         if instance != self.instance {
             (self.instance, self.sent_at) = (instance, None);
         }
+    }
+
+    /// Applies the deadline, and returns whether the placeholder has ended.
+    fn advance(&mut self, now: Instant) -> bool {
+        let is_overdue = self.deadline.is_some_and(|at| at <= now);
+        let has_ended = self.is_replaced || (is_overdue && !self.is_listed);
+        if has_ended {
+            self.sent_at = None;
+        } else if is_overdue && self.instance.healthy {
+            (self.instance.healthy, self.sent_at) = (false, None);
+        }
+        has_ended
     }
 }
 
 impl MirroredService {
     fn follow(&mut self, now: Instant, grace: Duration, instances: &[Instance]) {
+        self.follow_departures(now, instances);
+        for it in self.placeholders.values_mut() {
+            it.is_listed = false;
+        }
         let (mut repeats, mut stale) = (BTreeMap::new(), BTreeSet::new());
         for instance in instances.iter().filter(|it| it.ephemeral) {
             let Some(address) = address_of(instance).filter(|it| !self.moved.contains(it)) else {
@@ -101,11 +145,14 @@ impl MirroredService {
             let expiry = HeartbeatTimer::Removed
                 .of(instance)
                 .max(limits::NACOS_HEARTBEAT_EXPIRY);
-            let is_stale = |&at: &Instant| !instance.healthy || now.since(at) < expiry;
+            let has_left = self.left.contains_key(&address);
+            let is_stale =
+                |&at: &Instant| !instance.healthy || (!has_left && now.since(at) < expiry);
             if self.stopped.get(&address).is_some_and(is_stale) {
                 stale.insert(address);
                 continue;
             }
+            self.lost.remove(&address);
             let repeat = repeats
                 .entry((address.clone(), &instance.cluster))
                 .or_insert(0);
@@ -113,17 +160,57 @@ impl MirroredService {
                 .placeholders
                 .entry(placeholder::name(instance, *repeat));
             *repeat += 1;
-            let entry = entry.or_insert_with(|| Placeholder::new(now, address, instance.clone()));
+            let entry = entry.or_insert_with(|| Placeholder::new(address, instance.clone()));
             entry.follow(now, grace, instance.clone());
         }
         self.stopped.retain(|address, _| stale.contains(address));
+        for it in self.placeholders.values_mut().filter(|it| !it.is_listed) {
+            it.deadline.get_or_insert(now + hold(grace));
+        }
+    }
+
+    /// Updates `left`. An entry outlasts the registration in Rollcall, whose end the history reports a second time, and later.
+    fn follow_departures(&mut self, now: Instant, instances: &[Instance]) {
+        let healthy = instances.iter().filter(|it| it.healthy);
+        let healthy: BTreeSet<_> = healthy.filter_map(address_of).collect();
+        for address in self.moved.iter().chain(self.stopped.keys()) {
+            if !healthy.contains(address) || self.left.contains_key(address) {
+                self.left.insert(address.clone(), now);
+            }
+        }
+        self.left
+            .retain(|_, at| now.since(*at) < limits::NACOS_HEARTBEAT_EXPIRY);
     }
 
     fn mark_replaced(&mut self) {
+        let has_arrived = |address: &InstanceAddress| {
+            self.moved.contains(address)
+                || (self.stopped.contains_key(address) && !self.left.contains_key(address))
+        };
         for it in self.placeholders.values_mut() {
-            it.is_replaced |=
-                self.moved.contains(&it.address) || self.stopped.contains_key(&it.address);
+            it.is_replaced |= has_arrived(&it.address);
         }
+        self.lost.retain(|address, _| !has_arrived(address));
+    }
+
+    fn remove(&mut self, now: Instant, name: &str) {
+        if let Some(ended) = self.placeholders.remove(name)
+            && !ended.is_replaced
+            && self
+                .placeholders
+                .values()
+                .all(|it| it.address != ended.address)
+        {
+            self.lost.insert(ended.address, now);
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.placeholders.is_empty()
+            && self.moved.is_empty()
+            && self.stopped.is_empty()
+            && self.left.is_empty()
+            && self.lost.is_empty()
     }
 }
 
@@ -146,25 +233,53 @@ impl Mirror {
         self.services.values().map(|it| it.moved.len()).sum()
     }
 
+    /// The moved, waiting and lost instances.
+    pub fn progress(&self) -> MoveProgress {
+        let (mut waiting, mut lost) = (Vec::new(), Vec::new());
+        for (id, service) in &self.services {
+            let placeholders = service.placeholders.values();
+            waiting.extend(placeholders.map(|it| (id.clone(), it.address.clone())));
+            lost.extend(service.lost.keys().map(|it| (id.clone(), it.clone())));
+        }
+        waiting.sort();
+        MoveProgress {
+            moved: self.moved_count(),
+            waiting,
+            lost,
+        }
+    }
+
     /// Takes all lists of Nacos.
     pub fn on_nacos(&mut self, now: Instant, lists: &BTreeMap<&DataInfoId, &[Instance]>) {
+        self.on_partial_nacos(now, lists, |_| true);
+    }
+
+    /// Takes the lists of Nacos for the services that `is_known` accepts. The placeholders of the others stay as they are.
+    pub fn on_partial_nacos(
+        &mut self,
+        now: Instant,
+        lists: &BTreeMap<&DataInfoId, &[Instance]>,
+        is_known: impl Fn(&DataInfoId) -> bool,
+    ) {
         for &id in lists.keys() {
             self.services.entry(id.clone()).or_default();
         }
         self.services.retain(|id, it| {
-            it.follow(now, self.grace, lists.get(id).copied().unwrap_or_default());
-            it.placeholders.len() + it.moved.len() + it.stopped.len() > 0
+            if is_known(id) {
+                it.follow(now, self.grace, lists.get(id).copied().unwrap_or_default());
+            }
+            !it.is_empty()
         });
     }
 
-    /// Takes over the placeholders of an earlier run, each with a new grace period.
-    pub fn adopt(&mut self, now: Instant, id: &DataInfoId, listed: &[ListedInstance]) {
+    /// Takes over the placeholders of an earlier run. Each stays until a list of Nacos starts its grace period.
+    pub fn adopt(&mut self, _now: Instant, id: &DataInfoId, listed: &[ListedInstance]) {
         let service = self.services.entry(id.clone()).or_default();
         for it in listed {
             if let (Some(name), Some(address)) = (&it.placeholder, address_of(&it.instance)) {
                 let entry = service.placeholders.entry(name.clone());
                 entry
-                    .or_insert(Placeholder::new(now, address, it.instance.clone()))
+                    .or_insert(Placeholder::new(address, it.instance.clone()))
                     .was_offered = true;
             }
         }
@@ -188,6 +303,9 @@ impl Mirror {
                 .difference(&service.moved)
                 .map(|it| (it.clone(), now)),
         );
+        for arrived in service.moved.difference(&before) {
+            service.left.remove(arrived);
+        }
         let names: BTreeSet<_> = listed.iter().flat_map(|it| &it.placeholder).collect();
         let mut reweighted = Vec::new();
         for (name, it) in &mut service.placeholders {
@@ -216,13 +334,12 @@ impl Mirror {
         let renewal = (self.grace / 3).min(limits::PLACEHOLDER_RENEWAL_MAX);
         let mut due = Vec::new();
         for (id, service) in &mut self.services {
-            service.placeholders.retain(|name, it| {
-                let has_ended = it.is_replaced || now.since(it.seen_at) >= self.grace;
+            let mut unsent = Vec::new();
+            for (name, it) in &mut service.placeholders {
+                let has_ended = it.advance(now);
                 if has_ended && !it.was_offered {
-                    return false;
-                }
-                it.sent_at = it.sent_at.filter(|_| !has_ended);
-                if it.sent_at.is_none_or(|at| now.since(at) >= renewal) {
+                    unsent.push(name.clone());
+                } else if it.sent_at.is_none_or(|at| now.since(at) >= renewal) {
                     it.was_offered = true;
                     let ttl = if has_ended {
                         LAST_TTL
@@ -237,9 +354,12 @@ impl Mirror {
                     };
                     due.push((it.sent_at, lease));
                 }
-                true
-            });
+            }
+            for name in unsent {
+                service.remove(now, &name);
+            }
         }
+        self.forget_oldest_lost();
         due.sort_by_key(|(sent_at, _)| *sent_at);
         due.into_iter().map(|(_, lease)| lease).collect()
     }
@@ -250,9 +370,31 @@ impl Mirror {
             return;
         };
         if lease.is_last() {
-            service.placeholders.remove(&lease.name);
+            service.remove(now, &lease.name);
         } else if let Some(it) = service.placeholders.get_mut(&lease.name) {
             it.sent_at = Some(now);
+        }
+    }
+
+    fn forget_oldest_lost(&mut self) {
+        let times = self.services.values().flat_map(|it| it.lost.values());
+        if times.count() <= limits::IMPORT_LOST_INSTANCES_MAX {
+            return;
+        }
+        let mut lost = Vec::new();
+        for (id, service) in &self.services {
+            lost.extend(
+                service
+                    .lost
+                    .iter()
+                    .map(|(address, &at)| (at, id.clone(), address.clone())),
+            );
+        }
+        lost.sort();
+        for (_, id, address) in lost.iter().rev().skip(limits::IMPORT_LOST_INSTANCES_MAX) {
+            if let Some(service) = self.services.get_mut(id) {
+                service.lost.remove(address);
+            }
         }
     }
 }
@@ -262,6 +404,11 @@ impl PlaceholderLease {
     pub fn is_last(&self) -> bool {
         self.ttl == LAST_TTL
     }
+}
+
+/// How long a placeholder outlasts its instance in the lists. The rest of the grace period covers the reads and the last lease.
+fn hold(grace: Duration) -> Duration {
+    grace.saturating_sub((grace / 5).min(limits::PLACEHOLDER_MARGIN_MAX))
 }
 
 fn address_of(instance: &Instance) -> Option<InstanceAddress> {
