@@ -1,14 +1,16 @@
 //! Keeps the placeholders in Rollcall: reads its lists, asks the mirror, and sends the leases.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use rollcall_base::config::MaskedString;
 use rollcall_core::limits;
-use rollcall_core::migration::mirror::{ListedInstance, Mirror, PlaceholderLease};
+use rollcall_core::migration::mirror::{ListedInstance, Mirror, MoveProgress, PlaceholderLease};
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::protocol::nacos::placeholder::KEY;
+use rollcall_core::protocol::nacos::tools::namespace_name;
 use rollcall_io::clock::Clock;
 use serde_json::Value;
 
@@ -20,16 +22,24 @@ use super::target::{id_in, query, service_query};
 use crate::cli::admin_commands::escaped;
 use crate::cli::output::{report, warn};
 
+/// The least age of the catalog that causes a warning.
+const SLOW_AGE_MIN: Duration = Duration::from_secs(5);
+
 pub(super) struct PlaceholderKeeper {
     mirror: Mirror,
     /// `NAME:SECRET` of that key, if the registry has keys.
     credential: Option<MaskedString>,
+    /// When the key was last created.
+    credential_at: Instant,
+    /// Whether a node has refused it in the last round.
+    is_credential_refused: AtomicBool,
     /// The version of each list that the mirror has seen.
     versions: BTreeMap<DataInfoId, String>,
     /// The time of each removal in the history that the mirror has seen.
     removals: BTreeMap<(DataInfoId, String), Value>,
     catalog_at: Option<Instant>,
-    reported: Option<[usize; 2]>,
+    /// When the catalog was last too old, until the end of that is reported.
+    slow_at: Option<Instant>,
 }
 
 impl PlaceholderKeeper {
@@ -38,10 +48,12 @@ impl PlaceholderKeeper {
         let mut keeper = Self {
             mirror: Mirror::new(job.args.grace),
             credential: None,
+            credential_at: Instant::now(),
+            is_credential_refused: AtomicBool::new(false),
             versions: BTreeMap::new(),
             removals: BTreeMap::new(),
             catalog_at: None,
-            reported: None,
+            slow_at: None,
         };
         keeper.read_lists(job, true)?;
         Ok(keeper)
@@ -49,6 +61,10 @@ impl PlaceholderKeeper {
 
     pub(super) fn has_placeholders(&self) -> bool {
         self.mirror.placeholder_count() > 0
+    }
+
+    pub(super) fn progress(&self) -> MoveProgress {
+        self.mirror.progress()
     }
 
     /// Returns whether all instances of Nacos were sent.
@@ -59,14 +75,12 @@ impl PlaceholderKeeper {
     ) -> Fallible<bool> {
         // Renewals go on while the lists cannot be read.
         let read = self.read_lists(job, false);
-        if let Some(catalog) =
-            catalog.filter(|it| self.catalog_at.replace(it.read_at) != Some(it.read_at))
-        {
-            let lists = catalog
-                .services
-                .iter()
-                .map(|(id, it)| (id, &it.instances[..]));
-            self.mirror.on_nacos(Clock::monotonic(), &lists.collect());
+        if job.source.leads_to_rollcall() {
+            // The address of Nacos was switched, so its clients are on their way.
+            self.mirror.on_nacos(Clock::monotonic(), &BTreeMap::new());
+        } else if let Some(catalog) = catalog {
+            self.on_catalog(catalog);
+            self.report_age(job, catalog.read_at.elapsed());
         }
         let due = self.mirror.due(Clock::monotonic());
         let batch = &due[..due.len().min(limits::PLACEHOLDER_REQUESTS_PER_ROUND)];
@@ -77,19 +91,50 @@ impl PlaceholderKeeper {
                 "renewing the placeholders takes over half of the grace period; use a longer --grace",
             );
         }
-        let counts @ [waiting, moved] =
-            [self.mirror.placeholder_count(), self.mirror.moved_count()];
-        if (catalog.is_some() || waiting > 0 || self.reported.is_some())
-            && self.reported.replace(counts) != Some(counts)
-        {
-            report(&format!(
-                "{waiting} placeholders, {moved} instances registered in Rollcall"
-            ));
-        }
         Ok(catalog.is_some() && batch.len() == due.len())
     }
 
+    fn on_catalog(&mut self, catalog: &NacosCatalog) {
+        if self.catalog_at.replace(catalog.read_at) == Some(catalog.read_at) {
+            return;
+        }
+        let lists = catalog
+            .services
+            .iter()
+            .map(|(id, it)| (id, &it.instances[..]));
+        let unread = &catalog.unread_namespaces;
+        self.mirror
+            .on_partial_nacos(Clock::monotonic(), &lists.collect(), |id| {
+                !unread.contains(namespace_name(id.instance_id()))
+            });
+    }
+
+    /// Warns once of a slow Nacos, although each of its lists is recent when it arrives.
+    fn report_age(&mut self, job: &ImportJob<'_>, age: Duration) {
+        let age_max = (job.args.grace / 3).max(SLOW_AGE_MIN);
+        if age > age_max {
+            if self.slow_at.replace(Instant::now()).is_none() {
+                warn(&format!(
+                    "Nacos is slow or unreachable: its last list is {} s old, so the placeholders stay",
+                    age.as_secs()
+                ));
+            }
+        } else if self
+            .slow_at
+            .take_if(|at| at.elapsed() > 2 * age_max)
+            .is_some()
+        {
+            report("the lists of Nacos arrive in time again");
+        }
+    }
+
     fn send_all(&mut self, job: &ImportJob<'_>, leases: &[PlaceholderLease]) -> Fallible {
+        // The key may have been removed or replaced. A new one needs time to reach all nodes.
+        if std::mem::take(self.is_credential_refused.get_mut())
+            && self.credential_at.elapsed() >= limits::IMPORT_SHORT_TIMEOUT
+        {
+            self.credential = None;
+        }
         if self.credential.is_none()
             && !leases.is_empty()
             && !rows(&job.target.get("/api/access")?)?.is_empty()
@@ -98,6 +143,7 @@ impl PlaceholderKeeper {
                 &format!("/api/access/add?name={KEY}&publish=*"),
                 &Value::Null,
             )?;
+            self.credential_at = Instant::now();
             self.credential = Some(MaskedString::new(format!(
                 "{KEY}:{}",
                 text(&key["secretKey"])
@@ -150,6 +196,9 @@ impl PlaceholderKeeper {
             }
             let response = node.send("PUT", &path, &lease.instance.to_string())?;
             has_response.set(true);
+            if matches!(response.status, 401 | 403) {
+                self.is_credential_refused.store(true, Ordering::SeqCst);
+            }
             response.accept(&node, &path).map(drop)
         });
         if has_response.get() {
@@ -226,7 +275,7 @@ impl PlaceholderKeeper {
     }
 }
 
-fn read_list(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<ListedInstance>> {
+pub(super) fn read_list(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<ListedInstance>> {
     let listed = job
         .target
         .get(&format!("/api/instances?{}", service_query(id)))?;

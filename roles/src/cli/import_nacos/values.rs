@@ -191,8 +191,12 @@ fn values_of(catalog: &NacosCatalog) -> BTreeMap<DataInfoId, Arc<str>> {
         );
     }
     for (id, service) in &catalog.services {
-        if service.settings != ServiceSettings::default() {
-            values.insert(ServiceSettings::id(id), service.settings.value());
+        // A persistent instance must not be probed before its health check is known.
+        let Some(settings) = &service.settings else {
+            continue;
+        };
+        if *settings != ServiceSettings::default() {
+            values.insert(ServiceSettings::id(id), settings.value());
         }
         for instance in service.instances.iter().filter(|it| !it.ephemeral) {
             let persistent = PersistentInstance {
