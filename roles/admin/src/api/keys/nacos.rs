@@ -18,6 +18,9 @@ use crate::auth::audit::with_detail;
 use crate::node::AdminNode;
 use crate::settings;
 
+/// The length of the shortest signing key in Base64, without padding.
+const ENCODED_KEY_CHARS_MIN: usize = 43;
+
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 struct ImportedUser {
@@ -96,6 +99,13 @@ pub(super) async fn accept_tokens(
     let tokens = tokens.map_err(|error| ApiError::Invalid {
         why: error.to_string(),
     })?;
+    if is_wrapped(&text) {
+        let why = "give only the signing key, without a name, ${...}, escapes or a comment; if Nacos gets it from NACOS_AUTH_TOKEN, \
+                   give the value of that variable; encode a plain-text key in Base64";
+        return Err(ApiError::Invalid {
+            why: why.to_owned(),
+        });
+    }
     settings::require_current(node).await?;
     if let Some(why) = older_node(node) {
         return Ok(reply::refused(&why));
@@ -135,4 +145,50 @@ pub(super) async fn refuse_tokens(node: &dyn AdminNode) -> Result<HttpResponse, 
         },
     )
     .await
+}
+
+/// Whether a signing key was copied with the syntax around it, so that no token would match. `${NAME:KEY}` is not unwrapped,
+/// because the variable usually replaces that key.
+fn is_wrapped(text: &str) -> bool {
+    let is_base64 = |it: char| it.is_ascii_alphanumeric() || "+/".contains(it);
+    // Other characters at the ends, such as quotes, are ignored when the key is decoded.
+    let bare = text
+        .trim_matches(|it| !is_base64(it) && it != '=')
+        .trim_end_matches('=');
+    let mut runs = bare.split(|it| !is_base64(it));
+    ["${", "\\", "NACOS_AUTH_TOKEN"]
+        .iter()
+        .any(|it| text.contains(it))
+        || runs.any(|run| run.len() >= ENCODED_KEY_CHARS_MIN && run != bare)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_wrapped;
+
+    #[test]
+    fn a_signing_key_is_refused_with_the_syntax_around_it() {
+        let is_refused = |form: &str| is_wrapped(&form.replace("KEY", &"k".repeat(43)));
+
+        for form in [
+            "${TOKEN:KEY=}",
+            "${TOKEN}",
+            "TOKEN=KEY=",
+            "=KEY",
+            "key: KEY",
+            "KEY\\=",
+            "KEY= # production",
+            "NACOS_AUTH_TOKEN=plain-text",
+        ] {
+            assert!(is_refused(form), "{form}");
+        }
+        for form in [
+            "KEY",
+            "KEY+/k==\r\n",
+            " \"KEY=\",",
+            "a key that is not Base64 and is long enough",
+        ] {
+            assert!(!is_refused(form), "{form}");
+        }
+    }
 }
