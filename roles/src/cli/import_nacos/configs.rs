@@ -1,140 +1,138 @@
 //! Finds the config entries that have changed in Nacos, and has them copied.
 
 mod entry;
+mod listener;
+mod listing;
+mod schedule;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use rollcall_base::runtime::near_matches;
 use rollcall_core::limits;
-use rollcall_core::meta::config::DEFAULT_NAMESPACE;
-use rollcall_core::migration::ledger::fingerprint;
-use serde_json::Value;
 
-use super::Fallible;
 use super::job::{ImportJob, in_parallel, rows, text};
 use super::tally::{CopyOutcome, ItemKind::Config};
+use super::{Fallible, StatusError};
 use crate::cli::admin_commands::escaped;
 use crate::cli::output::warn;
 
-use entry::{EntryCopier, EntryName};
-
-/// An entry in the list of Nacos.
-#[derive(Clone, PartialEq)]
-struct ListedEntry {
-    tenant: String,
-    /// Its modification time, or else a fingerprint.
-    stamp: u64,
-}
-
-/// What an entry was compared with.
-#[derive(Default)]
-struct EntryReview {
-    listed: Option<ListedEntry>,
-    /// When to compare it again, even if its stamp stays.
-    again_at: Option<Instant>,
-}
+use entry::{ContentHashes, EntryCopier, EntryName};
+use listener::EntryListener;
+use listing::EntryLister;
+use schedule::{EntryAbsence, EntryListing, EntrySchedule};
 
 #[derive(Default)]
 pub(super) struct ConfigCopier {
-    reviews: BTreeMap<EntryName, EntryReview>,
+    schedule: EntrySchedule,
+    lister: EntryLister,
+    listener: EntryListener,
     entries: EntryCopier,
     has_started: bool,
+    has_listed: bool,
 }
 
 impl ConfigCopier {
+    /// The first round compares every entry.
     pub(super) fn round(&mut self, job: &ImportJob<'_>) -> Fallible {
-        let is_first = !self.has_started;
-        if is_first {
+        if !self.has_started {
             self.find_earlier_copies(job)?;
             self.has_started = true;
         }
-        let listed = self.list(job)?;
-        if is_first {
-            warn_of_empty(&job.args.extra_namespaces, &listed);
+        let is_first = !self.has_listed;
+        if self.lister.is_due() {
+            self.list(job)?;
         }
-        let is_wiped = listed.is_empty() && self.reviews.len() > 1;
+        self.schedule.start_reviews(Instant::now());
+        self.copy_all(job, &self.schedule.due(Instant::now()))?;
+        if is_first || !self.listener.is_due() {
+            return Ok(());
+        }
+        let changed = self
+            .listener
+            .poll(job, &self.schedule.probes(Instant::now()))?;
+        for name in &changed {
+            self.schedule.on_reported(Instant::now(), name.clone());
+        }
+        self.copy_all(job, &changed)
+    }
+
+    fn list(&mut self, job: &ImportJob<'_>) -> Fallible {
+        let listing = self.lister.read(job, self.schedule.namespaces())?;
+        if !std::mem::replace(&mut self.has_listed, true) {
+            warn_of_empty(&job.args.extra_namespaces, &listing);
+        }
+        let is_whole = listing.unread.is_empty();
+        self.schedule.on_listing(listing);
+        let why = "Nacos has no entry left and may have lost its database, so the copies stay";
         job.tally.set_problem(
             Config,
             "*",
-            is_wiped.then_some(
-                "Nacos has no entry left and may have lost its database, so the copies stay",
-            ),
+            (is_whole && self.schedule.is_wiped()).then_some(why),
         );
-        if is_wiped {
-            return Ok(());
-        }
-        let now = Instant::now();
-        let is_current = |name: &EntryName| {
-            let review = self.reviews.get(name);
-            review.is_some_and(|it| {
-                it.listed.as_ref() == listed.get(name) && it.again_at.is_none_or(|at| at > now)
-            })
-        };
-        let due = listed
-            .keys()
-            .chain(self.reviews.keys())
-            .filter(|it| !is_current(it));
-        let due = Vec::from_iter(BTreeSet::from_iter(due.cloned()));
-        let newest = listed.values().map(|it| it.stamp).max().unwrap_or_default();
+        Ok(())
+    }
+
+    fn copy_all(&mut self, job: &ImportJob<'_>, names: &[EntryName]) -> Fallible {
         let mut done = 0;
-        let result = due
+        let result = names
             .chunks(limits::IMPORT_BATCH_ITEMS)
             .try_for_each(|batch| {
-                self.copy(job, batch, &listed, newest)?;
+                self.copy(job, batch)?;
                 done += batch.len();
-                job.tally.progress("config entries", done, due.len());
+                job.tally.progress("config entries", done, names.len());
                 job.check_running()
             });
         result.and(job.save_ledger())
     }
 
-    fn copy(
-        &mut self,
-        job: &ImportJob<'_>,
-        batch: &[EntryName],
-        listed: &BTreeMap<EntryName, ListedEntry>,
-        newest: u64,
-    ) -> Fallible {
-        let (mut read, mut results) = (Vec::new(), Vec::new());
-        for (name, result) in in_parallel(batch, |name| {
-            name.read(job, listed.get(name).map(|it| &*it.tenant))
-        }) {
+    fn copy(&mut self, job: &ImportJob<'_>, batch: &[EntryName]) -> Fallible {
+        let results = in_parallel(batch, |name| name.read(job, self.schedule.tenant(name)));
+        job.source.check()?;
+        let (mut read, mut failed) = (Vec::new(), Vec::new());
+        for (name, result) in results {
             match result {
-                Ok(record) => read.push((name, record)),
-                Err(error) => results.push((name, Err(error))),
+                Ok(None) => match self.schedule.on_absent(name) {
+                    EntryAbsence::Confirmed => read.push((name, None)),
+                    EntryAbsence::Unconfirmed if job.args.follow => {
+                        self.lister
+                            .expire(self.schedule.tenant(name).unwrap_or_default());
+                        self.schedule.on_compared(Instant::now(), name, None, true);
+                    }
+                    _ => {
+                        let why = "Nacos lists it, but does not return it";
+                        failed.push((name, StatusError::Refused(why.to_owned())));
+                    }
+                },
+                Ok(entry) => read.push((name, entry)),
+                Err(error) => failed.push((name, error)),
             }
         }
-        job.source.check()?;
-        let copied = in_parallel(&read, |(name, record)| {
-            self.entries.copy(job, name, record.as_ref())
+        let copied = in_parallel(&read, |(name, entry)| {
+            self.entries
+                .copy(job, name, entry.as_ref().map(|it| &it.record))
         });
-        results.splice(
-            ..0,
-            copied
-                .into_iter()
-                .map(|((name, _), result)| (*name, result)),
-        );
-        for (name, result) in results {
-            let (outcome, listed) = (CopyOutcome::of(result)?, listed.get(name).cloned());
-            let is_new = self.reviews.get(name).is_none_or(|it| it.listed != listed);
-            // MySQL stores whole seconds, so a further change may get the same time.
-            let is_recent = listed.as_ref().is_some_and(|it| newest - it.stamp <= 1_000);
-            let delay = match outcome {
-                CopyOutcome::Failed(_) if !is_new => Some(limits::IMPORT_REVIEW_INTERVAL),
-                CopyOutcome::Failed(_) => Some(limits::IMPORT_POLL_INTERVAL),
-                _ => (is_new && is_recent).then_some(limits::IMPORT_POLL_INTERVAL),
-            };
-            if listed.is_none() && delay.is_none() {
-                self.reviews.remove(name);
-            } else {
-                let again_at = delay.map(|it| Instant::now() + it);
-                self.reviews
-                    .insert(name.clone(), EntryReview { listed, again_at });
-            }
-            job.tally.record(Config, &name.to_string(), outcome);
+        for ((name, entry), result) in copied {
+            let hashes = entry.as_ref().map(|it| it.hashes.clone());
+            self.record(job, name, hashes, CopyOutcome::of(result)?);
+        }
+        for (name, error) in failed {
+            self.record(job, name, None, CopyOutcome::of(Err(error))?);
         }
         Ok(())
+    }
+
+    fn record(
+        &mut self,
+        job: &ImportJob<'_>,
+        name: &EntryName,
+        hashes: Option<ContentHashes>,
+        outcome: CopyOutcome,
+    ) {
+        let has_failed = matches!(outcome, CopyOutcome::Failed(_));
+        self.schedule
+            .on_compared(Instant::now(), name, hashes, has_failed);
+        job.tally.record(Config, &name.to_string(), outcome);
     }
 
     /// Schedules the entries that an earlier run has copied, because Nacos may have deleted them since.
@@ -148,7 +146,7 @@ impl ConfigCopier {
                     .mark(Config, &name.to_string())
                     .is_some_and(|it| it.rollcall == entry::version(job, row))
                 {
-                    self.reviews.entry(name).or_default().again_at = Some(Instant::now());
+                    self.schedule.on_reported(Instant::now(), name);
                 }
             }
             let Some(next) = page["next"].as_str() else {
@@ -157,55 +155,10 @@ impl ConfigCopier {
             path = format!("/api/configs?after={}", escaped(next));
         }
     }
-
-    fn list(&self, job: &ImportJob<'_>) -> Fallible<BTreeMap<EntryName, ListedEntry>> {
-        let is_nacos_3 = text(&job.source.check()?["version"]).starts_with("3.");
-        let used = job.source.namespaces()?.ids;
-        let known = self.reviews.keys().map(|it| &it.namespace);
-        let tenants = used
-            .iter()
-            .chain(&job.args.extra_namespaces)
-            .chain(known)
-            .map(String::as_str);
-        // Before Nacos 3, the tenant `public` is not the default one.
-        let tenants = Vec::from_iter(BTreeSet::from_iter(
-            tenants.chain((!is_nacos_3).then_some("")),
-        ));
-        let (mut listed, mut lists) = (
-            BTreeMap::<_, ListedEntry>::new(),
-            in_parallel(&tenants, |it| list_tenant(job, it)),
-        );
-        job.source.check()?;
-        lists.sort_by_key(|(tenant, _)| **tenant);
-        for (&tenant, stamps) in lists {
-            let all = format!("{tenant}/*");
-            match stamps {
-                Err(error) => job.tally.record(Config, &all, CopyOutcome::of(Err(error))?),
-                Ok(stamps) => {
-                    job.tally.forget(Config, &all);
-                    for (name, stamp) in stamps {
-                        let first = listed.entry(name.clone()).or_insert(ListedEntry {
-                            tenant: tenant.to_owned(),
-                            stamp,
-                        });
-                        if first.tenant != tenant {
-                            let why = "the default namespace has an entry of this name too, and Rollcall has one namespace for both";
-                            job.tally.set_problem(
-                                Config,
-                                &format!("{name} of the tenant public"),
-                                Some(why),
-                            );
-                        }
-                    }
-                }
-            }
-        }
-        Ok(listed)
-    }
 }
 
-fn warn_of_empty(namespaces: &[String], listed: &BTreeMap<EntryName, ListedEntry>) {
-    let used = BTreeSet::from_iter(listed.keys().map(|it| &it.namespace));
+fn warn_of_empty(namespaces: &[String], listing: &EntryListing) {
+    let used = BTreeSet::from_iter(listing.entries.keys().map(|it| &it.namespace));
     for namespace in namespaces
         .iter()
         .filter(|it| !it.is_empty() && !used.contains(it))
@@ -215,49 +168,4 @@ fn warn_of_empty(namespaces: &[String], listed: &BTreeMap<EntryName, ListedEntry
             "Nacos lists no config entry in namespace {namespace}{near}"
         ));
     }
-}
-
-/// The stamp of each entry. Older releases list no modification times, so their content is read.
-fn list_tenant(job: &ImportJob<'_>, tenant: &str) -> Fallible<Vec<(EntryName, u64)>> {
-    let name = |row: &Value| {
-        EntryName::new(
-            if tenant.is_empty() {
-                DEFAULT_NAMESPACE
-            } else {
-                tenant
-            },
-            row,
-        )
-    };
-    // This path takes `public` for the default tenant.
-    if tenant != DEFAULT_NAMESPACE {
-        let timed = |row: &Value| {
-            Some((
-                name(row),
-                row["lastModified"].as_u64().filter(|&it| it > 0)?,
-            ))
-        };
-        match job
-            .source
-            .get("cs/history/configs", &[("tenant", tenant)])
-            .map(|it| it.as_array()?.iter().map(timed).collect())
-        {
-            Ok(Some(stamps)) => return Ok(stamps),
-            Err(error) if error.is_transient() => return Err(error),
-            _ => {}
-        }
-    }
-    let search = [
-        ("search", "accurate"),
-        ("dataId", ""),
-        ("group", ""),
-        ("tenant", tenant),
-    ];
-    let page = job.source.get_all("cs/configs", &search)?;
-    let stamp = |row: &Value| fingerprint(&["content", "type", "appName"].map(|it| text(&row[it])));
-    // A fingerprint must stay below all times, of which the newest is compared again.
-    Ok(rows(&page["pageItems"])?
-        .iter()
-        .map(|row| (name(row), stamp(row) >> 24))
-        .collect())
 }

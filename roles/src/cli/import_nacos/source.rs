@@ -1,272 +1,265 @@
-//! Reads the v1 HTTP API of Nacos. Except for the login, every request is a GET.
+//! Reads a Nacos of any version through the API that it serves. No request changes anything in Nacos.
 
-use std::collections::BTreeSet;
-use std::io::Read;
-use std::path::Path;
+mod transport;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use rollcall_base::config::redaction::redact;
-use rollcall_core::encoding::saved_text;
 use rollcall_core::limits;
+use rollcall_core::protocol::http::parameters::decode_segment;
 use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
 use serde_json::Value;
-use ureq::http::{Response, Uri};
-use ureq::tls::{PemItem, TlsConfig, parse_pem};
-use ureq::{Agent, Body};
 
 use super::job::{locked, rows, text};
-use super::target::query;
+use super::routes::{NacosRoute, SourceApi, is_partial};
 use super::{Fallible, ImportNacosArgs, StatusError};
 
-const PASSWORD_VARIABLE: &str = "NACOS_PASSWORD";
-const SYSTEM_AUTHORITIES: [&str; 2] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-];
+use transport::SourceTransport;
+
+/// How long all tasks share one list of namespaces.
+const NAMESPACES_AGE_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct NacosSource {
-    agent: Agent,
-    url: String,
-    username: String,
-    password: Option<String>,
-    /// The token of the last login, and when that was.
-    login: Mutex<Option<(String, Instant)>>,
+    transport: SourceTransport,
+    facts: Mutex<SourceFacts>,
+}
+
+/// What earlier responses have shown.
+#[derive(Default)]
+struct SourceFacts {
+    major_version: Option<u32>,
+    leads_to_rollcall: bool,
+    /// The API that last served each route.
+    apis: BTreeMap<NacosRoute, SourceApi>,
+    namespaces: Option<(NacosNamespaces, Instant)>,
+    /// Every namespace seen so far. Deleting one in Nacos removes neither its instances nor its entries.
+    namespace_ids: BTreeSet<String>,
+}
+
+#[derive(Clone)]
+pub(super) struct NacosLogin {
+    pub(super) token: String,
+    pub(super) ttl: Duration,
 }
 
 /// The namespaces that Nacos reveals.
+#[derive(Clone)]
 pub(super) struct NacosNamespaces {
     /// The rows of the created ones.
     pub(super) created: Vec<Value>,
-    /// Their ids, `public`, and those that only services use.
+    /// Their ids, `public`, those that only services use, and the added ones.
     pub(super) ids: BTreeSet<String>,
+    /// Whether Nacos lists those that only services use. Nacos 3 does not.
+    pub(super) has_all_used: bool,
 }
 
 impl NacosSource {
     pub(super) fn new(args: &ImportNacosArgs) -> Result<Self, String> {
-        let url = base_url(&args.url)?;
-        let mut config = Agent::config_builder()
-            .http_status_as_error(false)
-            .proxy(None)
-            .max_redirects(0)
-            .user_agent("rollcall-import-nacos")
-            .max_idle_connections(2 * limits::IMPORT_REQUESTS_MAX)
-            .max_idle_connections_per_host(2 * limits::IMPORT_REQUESTS_MAX)
-            .timeout_connect(Some(limits::IMPORT_SHORT_TIMEOUT))
-            .timeout_recv_response(Some(limits::IMPORT_LONG_TIMEOUT))
-            .timeout_per_read(Some(limits::IMPORT_LONG_TIMEOUT));
-        if url.starts_with("https:") {
-            config = config.tls_config(tls(args.nacos_ca.as_deref())?);
-        }
-        let password = match &args.password_file {
-            Some(path) => Some(
-                saved_text::decode(read_file(path)?)?
-                    .trim_end_matches(['\r', '\n'])
-                    .to_owned(),
-            ),
-            None => std::env::var(PASSWORD_VARIABLE).ok(),
+        let source = Self {
+            transport: SourceTransport::new(args)?,
+            facts: Mutex::default(),
         };
-        Ok(Self {
-            agent: config.build().new_agent(),
-            url,
-            username: args.username.clone(),
-            password,
-            login: Mutex::default(),
-        })
+        for id in &args.extra_namespaces {
+            source.add_namespace(id);
+        }
+        Ok(source)
     }
 
     pub(super) fn url(&self) -> &str {
-        &self.url
+        self.transport.url()
     }
 
     /// The state of the server. Callers check it after they read, so that nothing counts that came from Rollcall itself.
     pub(super) fn check(&self) -> Fallible<Value> {
-        let state = self.get("console/server/state", &[])?;
-        let why = match (state.get("rollcall_version"), state.get("version")) {
-            (None, Some(_)) => return Ok(state),
-            (None, None) => "is not a Nacos server",
-            (Some(_), _) => "leads to Rollcall, not to Nacos",
+        let state = self.get(NacosRoute::State, &[])?;
+        let mut facts = locked(&self.facts);
+        facts.leads_to_rollcall = state.get("rollcall_version").is_some();
+        let why = if facts.leads_to_rollcall {
+            "leads to Rollcall, not to Nacos"
+        } else if state.get("version").is_none() {
+            "is not a Nacos server"
+        } else {
+            facts.major_version = Some(major_version(&state, facts.apis.get(&NacosRoute::State)));
+            return Ok(state);
         };
-        Err(StatusError::Unavailable(format!("{} {why}", self.url)))
+        facts.namespaces = None;
+        Err(StatusError::Unavailable(format!("{} {why}", self.url())))
     }
 
-    /// Whether clients need a password. Older releases do not have that in their `state`.
+    /// The version at the last successful check.
+    pub(super) fn major_version(&self) -> Fallible<u32> {
+        let known = || locked(&self.facts).major_version;
+        if known().is_none() {
+            self.check()?;
+        }
+        Ok(known().unwrap_or_default())
+    }
+
+    /// Whether the last response to a check came from Rollcall.
+    pub(super) fn leads_to_rollcall(&self) -> bool {
+        locked(&self.facts).leads_to_rollcall
+    }
+
+    /// Whether clients need a password.
     pub(super) fn requires_login(&self, state: &Value) -> Fallible<bool> {
         match state["auth_enabled"].as_str() {
+            // Nacos 3 also reports this if only its admin API needs a login, which is the default.
+            Some("true") if self.major_version()? >= 3 => {
+                let probe = "v3/client/ns/instance/list?serviceName=rollcall-import-nacos";
+                match self.transport.anonymous_status(probe)? {
+                    // A guess could import keys that lock all clients out.
+                    500 => Err(StatusError::Unavailable(format!(
+                        "{}/{probe} returned HTTP 500: check the log of Nacos",
+                        self.url()
+                    ))),
+                    status => Ok(status != 200),
+                }
+            }
             Some(enabled) => Ok(enabled == "true"),
-            None => Ok(matches!(
-                self.send("auth/users?search=accurate&pageNo=1&pageSize=1", None)?
-                    .0,
-                401 | 403
-            )),
+            // Nacos 1.4 does not report it.
+            None => {
+                let probe = "v1/auth/users?search=accurate&pageNo=1&pageSize=1";
+                Ok(matches!(self.transport.anonymous_status(probe)?, 401 | 403))
+            }
         }
+    }
+
+    /// A token as a client would get it.
+    pub(super) fn log_in(&self) -> Fallible<NacosLogin> {
+        self.transport.log_in()
     }
 
     pub(super) fn namespaces(&self) -> Fallible<NacosNamespaces> {
-        let mut created = rows(&self.get("console/namespaces", &[])?["data"])?.clone();
+        let cached = locked(&self.facts).namespaces.clone();
+        let mut namespaces = match cached {
+            Some((namespaces, at)) if at.elapsed() < NAMESPACES_AGE_MAX => namespaces,
+            _ => {
+                let namespaces = self.read_namespaces()?;
+                locked(&self.facts).namespaces = Some((namespaces.clone(), Instant::now()));
+                namespaces
+            }
+        };
+        let mut facts = locked(&self.facts);
+        facts.namespace_ids.append(&mut namespaces.ids);
+        namespaces.ids.clone_from(&facts.namespace_ids);
+        Ok(namespaces)
+    }
+
+    /// Includes a namespace that Nacos does not list.
+    pub(super) fn add_namespace(&self, id: &str) {
+        if !id.is_empty() {
+            locked(&self.facts).namespace_ids.insert(id.to_owned());
+        }
+    }
+
+    fn read_namespaces(&self) -> Fallible<NacosNamespaces> {
+        let mut created = rows(&self.get(NacosRoute::Namespaces, &[])?)?.clone();
         created.retain(|it| !["", PUBLIC_NAMESPACE].contains(&text(&it["namespace"])));
-        let names = self.get("ns/service/names", &[])?;
+        let names = self
+            .find(NacosRoute::ServiceNames, &[])?
+            .unwrap_or_default();
         let used = ["META-INF/services", "services"]
             .into_iter()
-            .filter_map(|it| names[it].as_object());
-        let used = used.flat_map(|it| it.keys()).map(String::as_str);
+            .find_map(|it| names[it].as_object());
         let ids = created
             .iter()
             .map(|it| text(&it["namespace"]))
-            .chain(used)
+            .chain(used.into_iter().flatten().map(|(id, _)| id.as_str()))
             .chain([PUBLIC_NAMESPACE]);
         let ids = ids.filter(|it| !it.is_empty()).map(str::to_owned).collect();
-        Ok(NacosNamespaces { created, ids })
+        Ok(NacosNamespaces {
+            created,
+            ids,
+            has_all_used: used.is_some(),
+        })
     }
 
     /// Reads a list as one page. Lists are unsorted, so pages could miss a row.
-    pub(super) fn get_all(&self, path: &str, pairs: &[(&str, &str)]) -> Fallible<Value> {
+    pub(super) fn get_all(&self, route: NacosRoute, pairs: &[(&str, &str)]) -> Fallible<Value> {
         let size = limits::IMPORT_ROWS_MAX.to_string();
-        self.get(
-            path,
-            &[pairs, &[("pageNo", "1"), ("pageSize", &size)]].concat(),
-        )
-    }
-
-    /// The JSON of a response. An empty one is null.
-    pub(super) fn get(&self, path: &str, pairs: &[(&str, &str)]) -> Fallible<Value> {
-        let target = format!("{path}?{}", query(pairs));
-        let token = locked(&self.login).as_ref().map(|(token, _)| token.clone());
-        let (mut status, mut body) = self.send(&target, token.as_deref())?;
-        if matches!(status, 401 | 403) {
-            (status, body) = self.send(&target, Some(&self.log_in()?))?;
-        }
-        let failure = |why: &str| format!("{}/v1/{path} returned HTTP {status}: {why}", self.url);
-        let why = match status {
-            200 if body.trim_ascii().is_empty() => return Ok(Value::Null),
-            200 => return serde_json::from_slice(&body).map_err(|_| StatusError::Refused(failure("the response is not JSON"))),
-            429 | 502..=504 => return Err(StatusError::Unavailable(failure("Nacos is unavailable"))),
-            401 | 403 => "permission denied; --username must name an administrator".to_owned(),
-            404 | 410 => "check the URL and its context path; Nacos 3 needs its v1 admin and console APIs enabled".to_owned(),
-            400 => redact(&String::from_utf8_lossy(&body)).chars().take(200).collect(),
-            _ => "check the log of Nacos".to_owned(),
-        };
-        Err(StatusError::Refused(failure(&why)))
-    }
-
-    fn log_in(&self) -> Fallible<String> {
-        let mut login = locked(&self.login);
-        if let Some((token, _)) = login
-            .as_ref()
-            .filter(|(_, at)| at.elapsed() < limits::IMPORT_POLL_INTERVAL)
-        {
-            return Ok(token.clone());
-        }
-        let Some(password) = &self.password else {
-            return Err(StatusError::Unavailable(format!(
-                "Nacos requires a login; set {PASSWORD_VARIABLE} or use --password-file"
-            )));
-        };
-        let request = self.agent.post(format!("{}/v1/auth/login", self.url));
-        let (status, body) = self
-            .receive(request.send_form([("username", &self.username), ("password", password)]))?;
-        let response: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let Some(token) = response["accessToken"].as_str() else {
-            let why = format!(
-                "Nacos refused the login of {:?} (HTTP {status}); check the user name and the password",
-                self.username
-            );
-            return Err(StatusError::Unavailable(why));
-        };
-        *login = Some((token.to_owned(), Instant::now()));
-        Ok(token.to_owned())
-    }
-
-    fn send(&self, target: &str, token: Option<&str>) -> Fallible<(u16, Vec<u8>)> {
-        let attempt = || {
-            let mut request =
-                self.agent
-                    .get(format!("{}/v1/{}", self.url, target.trim_end_matches('?')));
-            if let Some(token) = token {
-                request = request
-                    .header("Authorization", format!("Bearer {token}"))
-                    .header("accessToken", token);
+        let pairs = [pairs, &[("pageNo", "1"), ("pageSize", &size)]].concat();
+        // Nacos counts the rows before it reads them, so a deletion can make one page look partial.
+        for _ in 0..2 {
+            let page = self.get(route, &pairs)?;
+            if !is_partial(&page) {
+                return Ok(page);
             }
-            request.call()
+        }
+        Err(StatusError::Refused(format!(
+            "{} returned only a part of a list",
+            self.url()
+        )))
+    }
+
+    /// The result of a route. It is null if Nacos confirms that the item is absent.
+    pub(super) fn get(&self, route: NacosRoute, pairs: &[(&str, &str)]) -> Fallible<Value> {
+        if let Some(result) = self.find(route, pairs)? {
+            return Ok(result);
+        }
+        let paths = Vec::from_iter(self.apis(route)?.iter().filter_map(|&it| route.path(it)));
+        Err(StatusError::Refused(format!(
+            "{} does not serve {}; check the URL, its port and its context path",
+            self.url(),
+            paths.join(" or ")
+        )))
+    }
+
+    /// Like [`Self::get`], for a route that this Nacos may lack.
+    pub(super) fn find(
+        &self,
+        route: NacosRoute,
+        pairs: &[(&str, &str)],
+    ) -> Fallible<Option<Value>> {
+        for &api in self.apis(route)? {
+            let Some(path) = route.path(api) else {
+                continue;
+            };
+            let target = format!("{path}?{}", route.parameters(api, pairs));
+            let (status, body) = self.transport.get(target.trim_end_matches('?'))?;
+            let refusal = |why| {
+                StatusError::Refused(format!(
+                    "{}/{path} returned HTTP {status}: {why}",
+                    self.url()
+                ))
+            };
+            if let Some(result) = route.interpret(api, status, &body).map_err(refusal)? {
+                if status == 200 {
+                    locked(&self.facts).apis.insert(route, api);
+                }
+                return Ok(Some(result));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The decoded response of the config listener, or `None` if Nacos refuses the request.
+    pub(super) fn listen(&self, probes: &str) -> Fallible<Option<String>> {
+        let (200, body) = self.transport.listen(probes)? else {
+            return Ok(None);
         };
-        self.receive(match attempt() {
-            // The server may have closed an idle connection.
-            Err(ureq::Error::Io(_)) => attempt(),
-            result => result,
-        })
+        Ok(decode_segment(&String::from_utf8_lossy(body.trim_ascii()).replace('+', " ")).ok())
     }
 
-    fn receive(&self, response: Result<Response<Body>, ureq::Error>) -> Fallible<(u16, Vec<u8>)> {
-        let read = response.and_then(|mut it| {
-            let body = it
-                .body_mut()
-                .with_config()
-                .limit(limits::IMPORT_RESPONSE_BYTES_MAX)
-                .read_to_vec()?;
-            Ok((it.status().as_u16(), body))
-        });
-        read.map_err(|error| {
-            StatusError::Unavailable(format!("cannot read Nacos at {}: {error}", self.url))
-        })
+    /// The APIs that may serve a route, the likeliest first.
+    fn apis(&self, route: NacosRoute) -> Fallible<&'static [SourceApi]> {
+        let first = match route {
+            NacosRoute::State => SourceApi::V1,
+            _ if self.major_version()? >= 3 => SourceApi::V3,
+            _ => return Ok(&[SourceApi::V1]),
+        };
+        match locked(&self.facts).apis.get(&route).unwrap_or(&first) {
+            SourceApi::V1 => Ok(&[SourceApi::V1, SourceApi::V3]),
+            SourceApi::V3 => Ok(&[SourceApi::V3, SourceApi::V1]),
+        }
     }
 }
 
-/// Completes a URL. Without a scheme the port defaults to 8848, and without a path the context path to `/nacos`.
-fn base_url(given: &str) -> Result<String, String> {
-    if given.contains(['@', '?']) {
-        return Err(format!(
-            "the URL must not have credentials or parameters; use --username and {PASSWORD_VARIABLE}"
-        ));
-    }
-    let (scheme, rest) = given.split_once("://").unwrap_or(("http", given));
-    let uri = format!("{scheme}://{rest}")
-        .parse::<Uri>()
-        .ok()
-        .filter(|_| ["http", "https"].contains(&scheme));
-    let Some((uri, authority)) = uri.as_ref().and_then(|it| Some((it, it.authority()?))) else {
-        return Err(format!(
-            "invalid URL {given:?}: expected one such as http://10.9.0.1:8848/nacos"
-        ));
-    };
-    let port = if rest == given && authority.port().is_none() {
-        ":8848"
-    } else {
-        ""
-    };
-    let path = if rest.contains('/') {
-        uri.path().trim_end_matches('/')
-    } else {
-        "/nacos"
-    };
-    Ok(format!("{scheme}://{authority}{port}{path}"))
-}
-
-fn tls(authorities: Option<&Path>) -> Result<TlsConfig, String> {
-    let system = || {
-        SYSTEM_AUTHORITIES
-            .into_iter()
-            .map(Path::new)
-            .find(|it| it.exists())
-    };
-    let path = authorities
-        .or_else(system)
-        .ok_or("this system has no certificate authorities; use --nacos-ca")?;
-    let pem = read_file(path)?;
-    let certificates = parse_pem(&pem).filter_map(|item| match item {
-        Ok(PemItem::Certificate(certificate)) => Some(certificate),
-        _ => None,
-    });
-    let config =
-        TlsConfig::builder().unversioned_rustls_crypto_provider(rollcall_io::tls::provider());
-    Ok(config.root_certs(certificates.into()).build())
-}
-
-fn read_file(path: &Path) -> Result<Vec<u8>, String> {
-    let (mut bytes, most) = (Vec::new(), limits::HTTP_BODY_BYTES_MAX as u64);
-    let read = match path == Path::new("-") {
-        true => std::io::stdin().take(most).read_to_end(&mut bytes),
-        false => std::fs::File::open(path).and_then(|it| it.take(most).read_to_end(&mut bytes)),
-    };
-    read.map(|_| bytes)
-        .map_err(|error| format!("cannot read {}: {error}", path.display()))
+/// A custom build may report no number. The API that has served its state then decides.
+fn major_version(state: &Value, api: Option<&SourceApi>) -> u32 {
+    let reported = text(&state["version"])
+        .split('.')
+        .next()
+        .and_then(|it| it.parse().ok());
+    reported.unwrap_or(if api == Some(&SourceApi::V3) { 3 } else { 2 })
 }

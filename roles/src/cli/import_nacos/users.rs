@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use rollcall_core::auth::AdminRole;
 use rollcall_core::limits;
 use rollcall_core::migration::ledger::CopyMark;
 use rollcall_core::migration::permissions::UserPatterns;
 use serde_json::{Value, json};
 
 use super::job::{ImportJob, rows, text};
+use super::routes::NacosRoute;
 use super::tally::{CopyOutcome, ItemKind::User};
 use super::{Fallible, StatusError};
 use crate::cli::admin_commands::escaped;
@@ -41,7 +43,7 @@ impl UserCopier {
             .map(|it| (text(&it["accessKey"]), it))
             .collect();
         if job.source.requires_login(&state)? {
-            match read(job, text(&state["version"]).starts_with("3.")) {
+            match read(job) {
                 Ok(users) => self.copy(job, users, &keys)?,
                 Err(error) => job.tally.record(User, "*", CopyOutcome::of(Err(error))?),
             }
@@ -68,7 +70,6 @@ impl UserCopier {
         users: BTreeMap<String, Value>,
         keys: &BTreeMap<&str, &Value>,
     ) -> Fallible {
-        job.tally.forget(User, "*");
         let mark = Some(CopyMark {
             nacos: 0,
             rollcall: job.version(""),
@@ -117,35 +118,101 @@ impl UserCopier {
 }
 
 /// The request that imports each user.
-fn read(job: &ImportJob<'_>, is_nacos_3: bool) -> Fallible<BTreeMap<String, Value>> {
-    let list =
-        |path| rows(&job.source.get_all(path, &[("search", "accurate")])?["pageItems"]).cloned();
-    let (users, roles, mut permissions) = (
-        list("auth/users")?,
-        list("auth/roles")?,
-        list("auth/permissions")?,
-    );
-    permissions.push(json!({"role": ADMIN_ROLE, "resource": "*", "action": "rw"}));
-    let mut requests = BTreeMap::new();
-    for user in &users {
-        let (name, mut patterns) = (text(&user["username"]), UserPatterns::default());
-        if name.starts_with(LDAP_PREFIX) {
-            job.tally
-                .set_problem(User, name, Some("LDAP is not supported"));
-            continue;
-        }
-        let own = roles.iter().filter(|it| it["username"] == name);
-        for permission in
-            own.flat_map(|role| permissions.iter().filter(|it| it["role"] == role["role"]))
-        {
-            let resource = text(&permission["resource"]);
-            let added = patterns.add(resource, text(&permission["action"]), is_nacos_3);
-            job.tally
-                .set_problem(User, &format!("{name}, permission {resource}"), added.err());
-        }
-        let mut request = json!(patterns);
-        (request["name"], request["passwordHash"]) = (name.into(), text(&user["password"]).into());
-        requests.insert(name.to_owned(), request);
+fn read(job: &ImportJob<'_>) -> Fallible<BTreeMap<String, Value>> {
+    let list = |route| rows(&job.source.get_all(route, &[])?["pageItems"]).cloned();
+    let tables = UserTables {
+        users: list(NacosRoute::Users)?,
+        roles: list(NacosRoute::Roles)?,
+        permissions: list(NacosRoute::Permissions)?,
+    };
+    job.source.check()?;
+    let UserPlan { requests, problems } = tables.plan(job.source.major_version()? >= 3);
+    job.tally.forget_problems(User, |it| {
+        !requests.contains_key(it) && !problems.contains_key(it)
+    });
+    for (label, why) in problems {
+        job.tally.set_problem(User, &label, Some(why));
     }
     Ok(requests)
+}
+
+/// The rows that Nacos has returned.
+struct UserTables {
+    users: Vec<Value>,
+    roles: Vec<Value>,
+    permissions: Vec<Value>,
+}
+
+#[derive(Default)]
+struct UserPlan {
+    requests: BTreeMap<String, Value>,
+    /// The users and permissions that cannot be copied, with the reasons.
+    problems: BTreeMap<String, String>,
+}
+
+impl UserTables {
+    fn plan(mut self, is_nacos_3: bool) -> UserPlan {
+        self.permissions
+            .push(json!({"role": ADMIN_ROLE, "resource": "*", "action": "rw"}));
+        let mut plan = UserPlan::default();
+        for user in &self.users {
+            let (name, mut patterns) = (text(&user["username"]), UserPatterns::default());
+            if name.starts_with(LDAP_PREFIX) {
+                plan.problems
+                    .insert(name.to_owned(), "LDAP is not supported".to_owned());
+                continue;
+            }
+            let own = self.roles.iter().filter(|it| it["username"] == name);
+            let roles = Vec::from_iter(own.map(|it| text(&it["role"])));
+            for permission in roles
+                .iter()
+                .flat_map(|&role| self.permissions.iter().filter(move |it| it["role"] == role))
+            {
+                let resource = text(&permission["resource"]);
+                if let Err(why) = patterns.add(resource, text(&permission["action"]), is_nacos_3) {
+                    plan.problems
+                        .insert(format!("{name}, permission {resource}"), why.to_string());
+                }
+            }
+            let mut request = json!(patterns);
+            (request["name"], request["passwordHash"]) =
+                (name.into(), text(&user["password"]).into());
+            // As in Nacos, an administrator can take the instances of other users offline.
+            if roles.contains(&ADMIN_ROLE) {
+                request["may"] = json!(AdminRole::Operate);
+            }
+            plan.requests.insert(name.to_owned(), request);
+        }
+        plan
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_administrator_may_operate_and_an_ldap_user_is_reported() {
+        let users = [
+            ("root", ADMIN_ROLE),
+            ("shop", "apps"),
+            ("LDAP_ann", ADMIN_ROLE),
+        ];
+        let tables = UserTables {
+            users: users
+                .map(|(name, _)| json!({"username": name, "password": "hash"}))
+                .into(),
+            roles: users
+                .map(|(name, role)| json!({"username": name, "role": role}))
+                .into(),
+            permissions: vec![json!({"role": "apps", "resource": "prod:*:*", "action": "rw"})],
+        };
+
+        let UserPlan { requests, problems } = tables.plan(false);
+
+        assert_eq!(Vec::from_iter(requests.keys()), ["root", "shop"]);
+        assert_eq!(requests["root"]["may"], "operate");
+        assert_eq!(requests["shop"].get("may"), None);
+        assert_eq!(Vec::from_iter(problems.keys()), ["LDAP_ann"]);
+    }
 }

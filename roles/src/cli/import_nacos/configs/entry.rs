@@ -11,6 +11,7 @@ use rollcall_core::migration::{self, mapping};
 use serde_json::{Value, json};
 
 use crate::cli::import_nacos::job::{ImportJob, locked, text};
+use crate::cli::import_nacos::routes::NacosRoute;
 use crate::cli::import_nacos::tally::{CopyOutcome, ItemKind::Config};
 use crate::cli::import_nacos::target::query;
 use crate::cli::import_nacos::{Fallible, StatusError};
@@ -25,12 +26,45 @@ const FIELDS: [&str; 6] = [
     "encryptedDataKey",
 ];
 
+/// An entry as Nacos has returned it.
+pub(super) struct SourceEntry {
+    /// The entry as a record of the admin API.
+    pub(super) record: Value,
+    pub(super) hashes: ContentHashes,
+}
+
+/// What shows whether the content of an entry has changed.
+#[derive(Clone, PartialEq)]
+pub(super) struct ContentHashes {
+    /// The hash that Nacos has stored. Before Nacos 3, a search leaves it empty.
+    pub(super) md5: String,
+    pub(super) fingerprint: u64,
+}
+
+impl ContentHashes {
+    pub(super) fn of(row: &Value) -> Self {
+        Self {
+            md5: text(&row["md5"]).to_owned(),
+            fingerprint: fingerprint(&[text(&row["content"])]),
+        }
+    }
+}
+
+/// The namespace of Rollcall that holds the entries of a tenant.
+pub(super) fn namespace_of(tenant: &str) -> &str {
+    if tenant.is_empty() {
+        DEFAULT_NAMESPACE
+    } else {
+        tenant
+    }
+}
+
 /// The name of an entry, which Rollcall may yet refuse.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct EntryName {
     pub(super) namespace: String,
-    group: String,
-    data_id: String,
+    pub(super) group: String,
+    pub(super) data_id: String,
 }
 
 impl fmt::Display for EntryName {
@@ -48,12 +82,12 @@ impl EntryName {
         }
     }
 
-    /// The entry in Nacos, as a record of the admin API. Without a tenant, it looks wherever the entry could be.
+    /// The entry in Nacos. Without a tenant, it looks wherever the entry could be.
     pub(super) fn read(
         &self,
         job: &ImportJob<'_>,
         tenant: Option<&str>,
-    ) -> Fallible<Option<Value>> {
+    ) -> Fallible<Option<SourceEntry>> {
         let tenant = match tenant {
             None if self.namespace == DEFAULT_NAMESPACE => match self.read(job, Some(""))? {
                 None => DEFAULT_NAMESPACE,
@@ -61,19 +95,15 @@ impl EntryName {
             },
             tenant => tenant.unwrap_or(&self.namespace),
         };
-        let get = |mode| {
-            job.source.get(
-                "cs/configs",
-                &[
-                    mode,
-                    ("dataId", &self.data_id),
-                    ("group", &self.group),
-                    ("tenant", tenant),
-                ],
-            )
-        };
-        let entry = get(("show", "all"))?;
+        let pairs = [
+            ("tenant", tenant),
+            ("group", &self.group),
+            ("dataId", &self.data_id),
+        ];
+        let beta_label = format!("{self}, beta release");
+        let entry = job.source.get(NacosRoute::Entry, &pairs)?;
         if entry.is_null() {
+            job.tally.forget(Config, &beta_label);
             return Ok(None);
         }
         let (content, data_key) = (text(&entry["content"]), text(&entry["encryptedDataKey"]));
@@ -81,18 +111,23 @@ impl EntryName {
             let why = "an encryption plugin of Nacos returns it only decrypted; publish it in Rollcall with a client that has the plugin";
             return Err(StatusError::Refused(why.to_owned()));
         }
-        let has_beta = get(("beta", "true")).is_ok_and(|it| it["data"]["betaIps"].is_string());
-        job.tally.set_problem(
-            Config,
-            &format!("{self}, beta release"),
-            has_beta.then_some("beta releases are not supported"),
-        );
-        Ok(Some(json!({
+        // A failure here must not hold up the entry. Its next review asks again.
+        if let Ok(beta) = job.source.get(NacosRoute::Beta, &pairs) {
+            let why = beta
+                .is_object()
+                .then_some("beta releases are not supported");
+            job.tally.set_problem(Config, &beta_label, why);
+        }
+        let record = json!({
             "namespace": self.namespace, "group": self.group, "dataId": self.data_id, "content": content,
             "type": known_kind(text(&entry["type"])).unwrap_or("text"), "app": text(&entry["appName"]),
             "description": text(&entry["desc"]), "tags": text(&entry["configTags"]), "encryptedDataKey": data_key,
             "createdMs": entry["createTime"].as_u64(), "modifiedMs": entry["modifyTime"].as_u64(),
-        })))
+        });
+        Ok(Some(SourceEntry {
+            record,
+            hashes: ContentHashes::of(&entry),
+        }))
     }
 
     fn path(&self, action: &str) -> String {
@@ -208,6 +243,9 @@ fn write(
         job.args.dry_run
     );
     let report = job.target.post(&path, &json!({"configs": [record]}))?;
+    if job.args.dry_run {
+        job.tally.plan_config(&report);
+    }
     if current.is_none() && report["actions"][0] == "skip" {
         return Err(StatusError::Refused(
             "it was created in Rollcall meanwhile".to_owned(),
