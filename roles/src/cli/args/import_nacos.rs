@@ -40,7 +40,13 @@ pub struct ImportNacosArgs {
     /// Keep copying changes, and list the live instances of Nacos as placeholders, until SIGTERM or SIGINT
     #[arg(long)]
     pub follow: bool,
-    /// How long a placeholder stays after its instance has left Nacos, or Nacos has stopped
+    /// Compare both sides, change nothing, and exit with 0 only if the clients can be switched
+    #[arg(long, conflicts_with_all = ["follow", "dry_run", "anyway"])]
+    pub verify: bool,
+    /// Print progress and results as JSON, one object per line
+    #[arg(long)]
+    pub json: bool,
+    /// How long a placeholder may stay after its instance has left Nacos
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = grace, requires = "follow")]
     pub grace: Duration,
     /// Import users even if the first key locks out connected clients

@@ -312,11 +312,15 @@ pub(super) const TOPICS: &[HelpTopic] = &[
         details: "Copies namespaces, config entries, users, service settings, persistent instances and offline states. It never\n\
                   writes to Nacos or overwrites a change made in Rollcall, so it is safe to repeat. It lists what it could not\n\
                   copy, and then exits with 1. It needs the admin role `administer`.\n\n\
-                  With --follow, name all nodes in --http, and wait for `Following Nacos`. Then set `pushEnabled` to false in\n\
-                  Nacos, which would otherwise push shrinking lists to 1.x clients by UDP, and switch the clients.",
+                  Before a move, set `pushVersion` to 99.0.0 for each client language in Nacos, which would otherwise push\n\
+                  shrinking lists to 1.x clients by UDP. Leave `pushEnabled` on. Start --follow with all nodes in --http,\n\
+                  wait for `Following Nacos`, and switch the clients once --verify exits with 0.\n\n\
+                  An instance is waiting while it has a placeholder, moved once it has registered in Rollcall, and lost if\n\
+                  it left Nacos without doing so. At `0 placeholders`, check the lost ones. Stop the command, then Nacos.",
         examples: &[
             "rollcall import-nacos http://10.9.0.1:8848/nacos --password-file nacos.txt --dry-run",
             "rollcall import-nacos http://10.9.0.1:8848/nacos --follow --http 10.0.0.1,10.0.0.2,10.0.0.3",
+            "rollcall import-nacos http://10.9.0.1:8848/nacos --password-file nacos.txt --verify",
         ],
     },
     HelpTopic {

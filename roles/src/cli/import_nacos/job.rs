@@ -14,6 +14,7 @@ use super::source::NacosSource;
 use super::tally::{ImportTally, ItemKind};
 use super::target::ImportTarget;
 use super::{Fallible, ImportNacosArgs, StatusError};
+use crate::cli::output::{Output, WriteError};
 
 pub(super) struct ImportJob<'a> {
     pub(super) args: &'a ImportNacosArgs,
@@ -94,6 +95,15 @@ impl<'a> ImportJob<'a> {
             let id = DataInfoId::new(&format!("ledger-{number}"), "", STORAGE_GROUP);
             self.target.store(&[(&id, Some(text))])
         })
+    }
+
+    /// Prints a result. With `--json`, standard output has only the event, and the text goes to standard error.
+    pub(super) fn print(&self, text: &Output, event: &Value) -> Result<(), WriteError> {
+        if !self.args.json {
+            return text.print();
+        }
+        text.print_to_stderr();
+        Output::json(&event.to_string()).print()
     }
 
     /// Sends a change to Rollcall, unless this is a dry run.

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Instant;
 
+use rollcall_admin::configs::import::ImportReport;
 use rollcall_core::limits;
+use serde::Deserialize;
+use serde_json::{Value, json};
 
 use super::job::locked;
 use super::{Fallible, ImportNacosArgs, StatusError};
@@ -33,7 +36,17 @@ const NOUNS: [(&str, &str); 7] = [
     ("instances of", "Live instances"),
 ];
 
-#[derive(Clone, PartialEq, Eq)]
+/// The name of each kind of stored data in JSON.
+const JSON_NAMES: [&str; 6] = [
+    "namespaces",
+    "users",
+    "configs",
+    "serviceSettings",
+    "persistentInstances",
+    "offlineStates",
+];
+
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum CopyOutcome {
     Copied,
     Unchanged,
@@ -75,7 +88,10 @@ impl CopyOutcome {
 pub(super) struct ImportTally {
     outcomes: Mutex<BTreeMap<(ItemKind, String), CopyOutcome>>,
     progress_at: Mutex<Instant>,
+    /// What the entries of a dry run would add to the config store together.
+    planned: Mutex<Option<ImportReport>>,
     is_following: bool,
+    is_verifying: bool,
     is_dry_run: bool,
 }
 
@@ -84,7 +100,9 @@ impl ImportTally {
         Self {
             outcomes: Mutex::default(),
             progress_at: Mutex::new(Instant::now()),
+            planned: Mutex::default(),
             is_following: args.follow,
+            is_verifying: args.verify,
             is_dry_run: args.dry_run,
         }
     }
@@ -95,15 +113,12 @@ impl ImportTally {
         let before = outcomes.get(&key);
         match &outcome {
             CopyOutcome::Unchanged if before == Some(&CopyOutcome::Copied) => return,
+            _ if self.is_verifying => {}
             CopyOutcome::Kept | CopyOutcome::Failed(_) if before == Some(&outcome) => {}
-            CopyOutcome::Failed(why) if self.is_following => warn(&problem(kind, name, why)),
+            CopyOutcome::Failed(_) if self.is_following => warn(&self.line(kind, name, &outcome)),
             CopyOutcome::Copied if before.is_none() && !self.is_dry_run => {}
             CopyOutcome::Unchanged | CopyOutcome::Failed(_) => {}
-            _ => report(&format!(
-                "{}: {} {name}",
-                outcome.label(self.is_dry_run),
-                NOUNS[kind as usize].0
-            )),
+            _ => report(&self.line(kind, name, &outcome)),
         }
         outcomes.insert(key, outcome);
     }
@@ -120,6 +135,44 @@ impl ImportTally {
         locked(&self.outcomes).remove(&(kind, name.to_owned()));
     }
 
+    /// Forgets the problems of the items that Nacos has dropped.
+    pub(super) fn forget_problems(&self, kind: ItemKind, is_gone: impl Fn(&str) -> bool) {
+        locked(&self.outcomes).retain(|(its_kind, name), outcome| {
+            !(*its_kind == kind && matches!(outcome, CopyOutcome::Failed(_)) && is_gone(name))
+        });
+    }
+
+    pub(super) fn has_outcome(&self, kind: ItemKind, name: &str) -> bool {
+        locked(&self.outcomes).contains_key(&(kind, name.to_owned()))
+    }
+
+    /// Adds Rollcall's report on the dry run of one entry. Entries that fit one by one may not fit together.
+    pub(super) fn plan_config(&self, report: &Value) {
+        const NAME: &str = "beyond the limits";
+        let report = match ImportReport::deserialize(report) {
+            Ok(report) => report,
+            Err(error) => {
+                let why = format!("unexpected response: {error}");
+                return self.set_problem(ItemKind::Config, NAME, Some(why));
+            }
+        };
+        let mut planned = locked(&self.planned);
+        let total = match planned.take() {
+            None => report,
+            Some(mut total) => {
+                total.actions.extend(report.actions);
+                total.added_bytes = total.added_bytes.saturating_add(report.added_bytes);
+                total.added_memory_bytes = total
+                    .added_memory_bytes
+                    .saturating_add(report.added_memory_bytes);
+                total.free_memory_bytes = total.free_memory_bytes.min(report.free_memory_bytes);
+                total
+            }
+        };
+        self.set_problem(ItemKind::Config, NAME, total.lack_of_room());
+        *planned = Some(total);
+    }
+
     /// Prints the progress of a long step now and then.
     pub(super) fn progress(&self, what: &str, done: usize, total: usize) {
         let mut at = locked(&self.progress_at);
@@ -131,15 +184,55 @@ impl ImportTally {
         }
     }
 
+    /// A line for each item that could not be copied.
     pub(super) fn problems(&self) -> Vec<String> {
+        self.lines(|outcome| matches!(outcome, CopyOutcome::Failed(_)))
+    }
+
+    /// A line for each item that differs between the two sides.
+    pub(super) fn differences(&self) -> Vec<String> {
+        self.lines(|outcome| match outcome {
+            CopyOutcome::Unchanged => false,
+            CopyOutcome::Copied | CopyOutcome::Deleted => self.is_dry_run,
+            CopyOutcome::Kept | CopyOutcome::Failed(_) => true,
+        })
+    }
+
+    fn lines(&self, is_wanted: impl Fn(&CopyOutcome) -> bool) -> Vec<String> {
         let outcomes = locked(&self.outcomes);
-        let failed = outcomes
-            .iter()
-            .filter_map(|((kind, name), outcome)| match outcome {
-                CopyOutcome::Failed(why) => Some(problem(*kind, name, why)),
-                _ => None,
+        let wanted = outcomes.iter().filter(|(_, outcome)| is_wanted(outcome));
+        wanted
+            .map(|((kind, name), outcome)| self.line(*kind, name, outcome))
+            .collect()
+    }
+
+    fn line(&self, kind: ItemKind, name: &str, outcome: &CopyOutcome) -> String {
+        let (label, noun) = (outcome.label(self.is_dry_run), NOUNS[kind as usize].0);
+        match outcome {
+            CopyOutcome::Failed(why) => format!("{label}: {noun} {name} ({why})"),
+            _ => format!("{label}: {noun} {name}"),
+        }
+    }
+
+    /// The numbers of the summary, as JSON.
+    pub(super) fn counts(&self) -> Value {
+        let outcomes = locked(&self.outcomes);
+        Value::from_iter(JSON_NAMES.into_iter().enumerate().map(|(number, name)| {
+            let count = |is_counted: fn(&CopyOutcome) -> bool| {
+                let own = outcomes
+                    .iter()
+                    .filter(|((kind, _), _)| *kind as usize == number);
+                own.filter(|(_, outcome)| is_counted(outcome)).count()
+            };
+            let counts = json!({
+                "copied": count(|it| *it == CopyOutcome::Copied),
+                "unchanged": count(|it| *it == CopyOutcome::Unchanged),
+                "deleted": count(|it| *it == CopyOutcome::Deleted),
+                "kept": count(|it| *it == CopyOutcome::Kept),
+                "failed": count(|it| matches!(it, CopyOutcome::Failed(_))),
             });
-        failed.collect()
+            (name, counts)
+        }))
     }
 
     pub(super) fn summary(&self) -> Output {
@@ -170,6 +263,66 @@ impl ImportTally {
     }
 }
 
-fn problem(kind: ItemKind, name: &str, why: &str) -> String {
-    format!("not copied: {} {name} ({why})", NOUNS[kind as usize].0)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tally(is_dry_run: bool) -> ImportTally {
+        ImportTally {
+            outcomes: Mutex::default(),
+            progress_at: Mutex::new(Instant::now()),
+            planned: Mutex::default(),
+            is_following: false,
+            is_verifying: is_dry_run,
+            is_dry_run,
+        }
+    }
+
+    #[test]
+    fn a_copy_is_a_difference_only_until_it_is_made() {
+        for (is_dry_run, expected) in [(true, &["to copy: user ann"][..]), (false, &[][..])] {
+            let tally = tally(is_dry_run);
+            tally.record(ItemKind::User, "ann", CopyOutcome::Copied);
+            tally.record(ItemKind::User, "bob", CopyOutcome::Unchanged);
+
+            assert_eq!(tally.differences(), expected);
+            assert_eq!(tally.counts()["users"]["copied"], 1);
+        }
+    }
+
+    #[test]
+    fn only_the_problems_of_dropped_items_are_forgotten() {
+        let tally = tally(false);
+        tally.record(ItemKind::User, "ann", CopyOutcome::Copied);
+        tally.set_problem(ItemKind::User, "bob", Some("LDAP"));
+        tally.set_problem(ItemKind::User, "eve", Some("LDAP"));
+        tally.set_problem(ItemKind::Config, "bob", Some("beta"));
+
+        tally.forget_problems(ItemKind::User, |name| name != "eve");
+
+        assert!(tally.has_outcome(ItemKind::User, "ann"));
+        assert_eq!(
+            tally.problems(),
+            [
+                "not copied: user eve (LDAP)",
+                "not copied: config entry bob (beta)"
+            ]
+        );
+    }
+
+    #[test]
+    fn entries_that_fit_only_one_by_one_are_a_problem() {
+        for limit in ["freeEntries", "freeBytes", "freeMemoryBytes"] {
+            let mut report = json!({
+                "actions": ["create"], "addedBytes": 1, "addedMemoryBytes": 1,
+                "freeEntries": 9, "freeBytes": 9, "freeMemoryBytes": 9,
+            });
+            report[limit] = 2.into();
+            let tally = tally(true);
+            for problems in [0, 0, 1, 1] {
+                tally.plan_config(&report);
+                assert_eq!(tally.problems().len(), problems, "{limit}");
+            }
+        }
+    }
 }

@@ -1,0 +1,106 @@
+//! `--verify`: compares both sides without changing them, and succeeds only if the clients can be switched.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rollcall_core::auth;
+use rollcall_core::meta::config::DEFAULT_NAMESPACE;
+use rollcall_core::protocol::nacos::placeholder;
+use serde_json::json;
+
+use super::catalog::CatalogReader;
+use super::comparison::{BOTH_SIDES_WAIT, ListComparison};
+use super::job::{ImportJob, rows, text};
+use super::offline::OfflineCopier;
+use super::readiness::compare_lists;
+use super::tally::ItemKind;
+use super::{Fallible, StatusError, copy_once, obstacles};
+use crate::cli::admin_commands::escaped;
+use crate::cli::error::Error;
+use crate::cli::output::Output;
+
+/// How long a running `--follow` gets to copy an instance that has just changed.
+const FOLLOWER_LAG_MAX: Duration = Duration::from_secs(6);
+/// The pause between two comparisons of the lists.
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) fn run(job: &ImportJob<'_>) -> Result<(), Error> {
+    let (mut reader, mut comparison) = (CatalogReader::default(), ListComparison::default());
+    let mut catalog = copy_once(job, &mut reader, &mut OfflineCopier::default())?;
+    let mut notes = [users_only_in_rollcall(job)?, entries_only_in_rollcall(job)?].concat();
+    // Reading all entries can take minutes.
+    if catalog.read_at.elapsed() > COMPARISON_INTERVAL {
+        catalog = reader.read(job)?;
+    }
+    let mut verdict = compare_lists(job, &catalog, &mut comparison)?;
+    let started = Instant::now();
+    let wait_max = |has_undecided| match has_undecided {
+        true => FOLLOWER_LAG_MAX + BOTH_SIDES_WAIT,
+        false => FOLLOWER_LAG_MAX,
+    };
+    while !verdict.differences.is_empty() && started.elapsed() < wait_max(verdict.has_undecided) {
+        thread::sleep(COMPARISON_INTERVAL);
+        catalog = reader.read(job)?;
+        verdict = compare_lists(job, &catalog, &mut comparison)?;
+    }
+    notes.extend(verdict.notes);
+    let differences = [
+        job.tally.differences(),
+        verdict.differences,
+        obstacles::all(job, &catalog),
+    ]
+    .concat();
+
+    let is_safe = differences.is_empty();
+    let lines = Output::lines(notes.iter().map(|it| format!("note: {it}")))
+        .then(Output::lines(&differences))
+        .then(Output::lines(is_safe.then_some("Safe to switch")));
+    let event =
+        json!({"event": "verified", "safe": is_safe, "differences": differences, "notes": notes});
+    job.print(&lines, &event)?;
+    let count = match differences.len() {
+        0 => return Ok(()),
+        1 => "1 difference".to_owned(),
+        count => format!("{count} differences"),
+    };
+    let hint = match verdict.has_missing {
+        true => "; Rollcall lists the live instances only while the command runs with --follow",
+        false => "",
+    };
+    Err(StatusError::Explained(vec![format!("not safe to switch: {count}{hint}")]).into())
+}
+
+/// The dry run has an outcome for each user of Nacos, or for `*` if it could not list them.
+fn users_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
+    let keys = job.target.get("/api/access")?;
+    let names = rows(&keys)?.iter().map(|it| text(&it["accessKey"]));
+    let is_known = |name: &str| job.tally.has_outcome(ItemKind::User, name);
+    let extra = names
+        .filter(|name| ![placeholder::KEY, auth::ANONYMOUS].contains(name))
+        .filter(|name| !is_known(name) && !is_known("*"));
+    Ok(extra
+        .map(|name| format!("user {name} exists only in Rollcall"))
+        .collect())
+}
+
+/// An entry that was deleted in Nacos after a switch back would return with the next switch.
+fn entries_only_in_rollcall(job: &ImportJob<'_>) -> Fallible<Vec<String>> {
+    let is_known = |name: &str| job.tally.has_outcome(ItemKind::Config, name);
+    let (mut notes, mut path) = (Vec::new(), "/api/configs".to_owned());
+    loop {
+        let page = job.target.get(&path)?;
+        for row in rows(&page["configs"])? {
+            let parts @ [namespace, ..] = ["namespace", "group", "dataId"].map(|it| text(&row[it]));
+            let is_unlisted = is_known(&format!("{namespace}/*"))
+                || (namespace == DEFAULT_NAMESPACE && is_known("/*"));
+            let name = parts.join("/");
+            if !is_known(&name) && !is_unlisted {
+                notes.push(format!("config entry {name} exists only in Rollcall"));
+            }
+        }
+        let Some(next) = page["next"].as_str() else {
+            return Ok(notes);
+        };
+        path = format!("/api/configs?after={}", escaped(next));
+    }
+}
