@@ -50,8 +50,10 @@ pub(super) fn run(job: &ImportJob<'_>) -> Fallible {
             result
         }),
         ("copying users and config entries", &mut || {
+            // The first catalog can reveal further namespaces.
+            let has_catalog = latest().is_some();
             users.round(job)?;
-            configs.round(job).map(|()| true)
+            configs.round(job).map(|()| has_catalog)
         }),
         ("copying service data", &mut || {
             let catalog = latest();

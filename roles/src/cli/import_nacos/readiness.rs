@@ -72,7 +72,7 @@ impl SwitchReadiness {
         {
             *reported_at = Instant::now();
             report(&format!(
-                "waiting for {} instances: for example, {first}",
+                "waiting for both sides to agree: {first} (1 of {})",
                 differences.len()
             ));
         }
@@ -146,7 +146,14 @@ pub(super) fn compare_lists(
         })
     });
     let lists: Fallible<Vec<_>> = read.into_iter().map(|(_, pair)| pair).collect();
-    Ok(comparison.on_lists(Instant::now(), &lists?))
+    let mut verdict = comparison.on_lists(Instant::now(), &lists?);
+    // A failed read is a difference already. Details that are merely pending arrive with a later catalog.
+    if !catalog.is_complete && job.tally.problems().is_empty() {
+        verdict
+            .differences
+            .push("some services of Nacos have not been read in full".to_owned());
+    }
+    Ok(verdict)
 }
 
 #[cfg(test)]
