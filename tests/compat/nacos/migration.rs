@@ -46,6 +46,12 @@ impl Follower {
         follower
     }
 
+    /// Stops the command in order, and asserts that it succeeds.
+    fn stop(mut self) {
+        program::signal(self.0.id(), "TERM");
+        assert!(program::wait(&mut self.0, WAIT_TIMEOUT).success());
+    }
+
     fn log(&self) -> String {
         std::fs::read_to_string(self.1.path()).expect("the log is text")
     }
@@ -208,12 +214,11 @@ fn running_java_clients_move_to_a_cluster_without_a_shorter_list_or_a_lost_chang
         assert_whole_lists(client);
     }
 
-    let mut follower = Follower::start(nacos.import(&nodes), "5s", "leads to Rollcall");
+    let follower = Follower::start(nacos.import(&nodes), "5s", "leads to Rollcall");
     clients[1].unregister("own");
     wait_for_counts(&nodes[1], 0, 1);
     clients[1].lists_until_strings("all", &PROVIDERS[..1]);
-    program::signal(follower.0.id(), "TERM");
-    assert!(program::wait(&mut follower.0, WAIT_TIMEOUT).success());
+    follower.stop();
 }
 
 /// Stores some data of each kind.

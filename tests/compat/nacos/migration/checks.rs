@@ -13,20 +13,29 @@ use super::{
 };
 
 const OTHER_SIGNING_KEY: &str = "YW5vdGhlciBrZXksIHdoaWNoIE5hY29zIGRvZXMgbm90IHVzZQ==";
+const NO_PROBES: &str =
+    "checkPort=80&useInstancePort4Check=true&healthChecker=%7B%22type%22:%22NONE%22%7D";
 
 /// A filled Nacos and an empty node, after the guide's steps that precede `--follow`.
 fn prepared() -> (StandIn, Rollcall) {
     let (nacos, node) = (StandIn::start(NacosRelease::V2), crate::nacos::node(1));
     fill(&nacos);
+    // A failed probe would change the backup.
+    nacos.change(
+        "PUT",
+        &format!("ns/cluster?serviceName=db&clusterName=DEFAULT&{NO_PROBES}"),
+    );
     nacos.responder().stop_udp_pushes();
     accept_tokens(&node, SIGNING_KEY);
     (nacos, node)
 }
 
 fn start_following(nacos: &StandIn, node: &Rollcall) -> Follower {
-    let follower = Follower::start(nacos.import(slice::from_ref(node)), "5m", "Following Nacos");
-    assert!(follower.log().contains("you can switch the clients"));
-    follower
+    Follower::start(
+        nacos.import(slice::from_ref(node)),
+        "5m",
+        "you can switch the clients",
+    )
 }
 
 /// Runs `--verify`, asserts its verdict and that it changes nothing, and returns the differences.
@@ -63,8 +72,8 @@ fn verify_succeeds_only_if_both_sides_agree_and_the_tokens_work() {
         assert!(differences.contains(missing), "{differences}");
     }
 
-    let _follower = start_following(&nacos, &node);
-    wait_until_unpinned(&node);
+    // A running command could change the backup. Its placeholders stay for the grace period.
+    start_following(&nacos, &node).stop();
     assert_eq!(verify(&nacos, &node, true), "[]");
 
     accept_tokens(&node, OTHER_SIGNING_KEY);
@@ -102,7 +111,8 @@ fn a_garbled_response_fails_the_import_and_deletes_nothing() {
 
     for (part, body) in [
         ("console/namespaces", "<html>"),
-        ("cs/history/configs", ""),
+        ("/cs/", ""),
+        ("show=all", ""),
         ("show=all", "{}"),
         ("catalog/services", "[{}]"),
         ("catalog/instances", r#"{"list":["#),

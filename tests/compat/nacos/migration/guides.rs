@@ -101,11 +101,10 @@ fn follow(guide: &str, release: NacosRelease) {
     assert_eq!(tokens.json()["accepted"], true, "{tokens:?}");
     assert!(nacos.responder().has_default_push_versions());
     wait_for_enabled(&nacos.node, false);
-    let switches = http::get(
-        node.nacos(),
-        &format!("/nacos/v1/ns/operator/switches?accessToken={TOKEN}"),
-    );
-    assert_eq!(switches.json()["pushEnabled"], true, "{switches:?}");
+    let switches = format!("/nacos/v1/ns/operator/switches?accessToken={TOKEN}");
+    eventually("Rollcall pushes again", || {
+        http::get(node.nacos(), &switches).json()["pushEnabled"] == true
+    });
     let export = fs::read(here.join("prod.zip")).expect("the export");
     assert!(String::from_utf8_lossy(&export).contains("DEFAULT_GROUP/app"));
     let keys = run_access_ok(&node, &["list"]);

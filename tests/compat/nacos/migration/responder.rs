@@ -187,11 +187,12 @@ impl NacosResponder {
 
     fn switches(&self) -> Value {
         let mut switches = json!({"pushEnabled": true});
-        for ([language, name, v3_name, _], version) in
+        for ([language, name, v3_name, default], version) in
             PUSH_SWITCHES.into_iter().zip(&self.push_versions)
         {
             match self.release {
-                NacosRelease::V1 if language == "csharp" => (),
+                // Nacos 1.4 cannot change this one.
+                NacosRelease::V1 if language == "csharp" => switches[name] = json!(default),
                 NacosRelease::V1 | NacosRelease::V2 => switches[name] = json!(version),
                 NacosRelease::V3 => switches[v3_name] = json!(version),
             }
