@@ -45,7 +45,7 @@ pub struct ListedInstance {
 /// How far the instances have moved. The lists are sorted.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MoveProgress {
-    /// The number of addresses that clients have registered in Rollcall.
+    /// The number of addresses that clients have registered in Rollcall. Persistent instances are copied, and do not count.
     pub moved: usize,
     /// The address of each placeholder.
     pub waiting: Vec<(DataInfoId, InstanceAddress)>,
@@ -73,6 +73,8 @@ struct MirroredService {
     placeholders: BTreeMap<String, Placeholder>,
     /// The addresses that clients have registered in Rollcall.
     moved: BTreeSet<InstanceAddress>,
+    /// How many of them have an ephemeral instance.
+    ephemeral_count: usize,
     /// When such a registration ended, for as long as Nacos may still list it.
     stopped: BTreeMap<InstanceAddress, Instant>,
     /// The moved or stopped addresses that Nacos has ceased to list as healthy. If it does so again, the client has gone back.
@@ -228,9 +230,9 @@ impl Mirror {
         self.services.values().map(|it| it.placeholders.len()).sum()
     }
 
-    /// The number of addresses that clients have registered in Rollcall.
+    /// The number of addresses that clients have registered in Rollcall. Persistent instances are copied, and do not count.
     pub fn moved_count(&self) -> usize {
-        self.services.values().map(|it| it.moved.len()).sum()
+        self.services.values().map(|it| it.ephemeral_count).sum()
     }
 
     /// The moved, waiting and lost instances.
@@ -294,6 +296,8 @@ impl Mirror {
     ) -> Vec<(InstanceAddress, f64)> {
         let service = self.services.entry(id.clone()).or_default();
         let own = listed.iter().filter(|it| it.placeholder.is_none());
+        let ephemeral = own.clone().map(|it| &it.instance).filter(|it| it.ephemeral);
+        service.ephemeral_count = BTreeSet::from_iter(ephemeral.filter_map(address_of)).len();
         let weights: BTreeMap<_, _> = own
             .filter_map(|it| Some((address_of(&it.instance)?, it.instance.weight)))
             .collect();

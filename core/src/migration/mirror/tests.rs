@@ -134,6 +134,14 @@ fn an_address_is_lost_from_the_end_of_its_last_placeholder_until_it_registers() 
 }
 
 #[test]
+fn the_copy_of_a_persistent_instance_has_not_moved() {
+    let (mut mirror, mut copy) = (Mirror::new(GRACE), listed(false));
+    copy.instance.ephemeral = false;
+    mirror.on_rollcall(at(0), &shop(), &[copy]);
+    assert_eq!(mirror.progress().moved, 0);
+}
+
+#[test]
 fn the_oldest_lost_address_is_forgotten_at_the_limit() {
     let mut mirror = Mirror::new(GRACE);
     round(&mut mirror, 0, &[HOST]);

@@ -15,7 +15,7 @@ use rollcall_core::protocol::nacos::tools::{grouped_name, namespace_name};
 use rollcall_core::protocol::nacos::{Instance, NacosService, ServiceSettings};
 use serde_json::Value;
 
-use super::clients::ClientIndex;
+use super::clients::{ClientIndex, UNREAD_CLIENTS};
 use super::job::{ImportJob, in_parallel, rows, text};
 use super::routes::NacosRoute;
 use super::tally::ItemKind;
@@ -63,6 +63,8 @@ pub(super) struct SourceService {
     /// `None` until they have been read.
     pub(super) settings: Option<ServiceSettings>,
     pub(super) instances: Vec<Instance>,
+    /// Whether its details have been read since it last changed.
+    pub(super) is_complete: bool,
 }
 
 #[derive(Default)]
@@ -82,6 +84,15 @@ pub(super) struct CatalogReader {
 /// The name of a service in messages.
 pub(super) fn label(id: &DataInfoId) -> String {
     format!("{}/{}", namespace_name(id.instance_id()), grouped_name(id))
+}
+
+impl NacosCatalog {
+    /// Whether the namespace of a service was listed.
+    pub(super) fn has_namespace_of(&self, id: &DataInfoId) -> bool {
+        !self
+            .unread_namespaces
+            .contains(namespace_name(id.instance_id()))
+    }
 }
 
 impl CatalogReader {
@@ -127,17 +138,10 @@ impl CatalogReader {
         self.read_clients(job, is_frozen)?;
 
         let namespaces = job.source.namespaces()?;
-        // Only the overview of a namespace shows that its services are gone.
-        let mut ids = namespaces.ids;
-        ids.extend(
-            self.services
-                .values()
-                .map(|it| it.current.name.namespace.clone()),
-        );
-        ids.extend(self.unread_namespaces.iter().cloned());
+        let ids = Vec::from_iter(namespaces.ids);
         let instances = self.services.values().map(|it| it.current.instances.len());
         self.due_at = Some(started + round_interval(ids.len(), instances.sum()));
-        self.read_overviews(job, &Vec::from_iter(ids))?;
+        self.read_overviews(job, &ids)?;
         let read_at = Instant::now();
         self.read_details(job)?;
 
@@ -189,7 +193,9 @@ impl CatalogReader {
         if self.frozen_at.is_some() {
             return self.clients.follow_instances(job, deadline);
         }
-        if !job.source.namespaces()?.has_all_used && self.clients.is_search_due() {
+        if job.source.namespaces()?.has_all_used {
+            job.tally.forget(ItemKind::Live, UNREAD_CLIENTS);
+        } else if self.clients.is_search_due() {
             let read = self.clients.search_namespaces(job, deadline);
             unless_refused(job, "namespaces that were never created", read)?;
         }
@@ -295,7 +301,11 @@ fn list(job: &ImportJob<'_>, namespace: &str) -> Fallible<Vec<ServiceOverview>> 
 }
 
 /// Records a refusal as a problem of the instances of `name`. An unavailable server ends the round.
-fn unless_refused<T>(job: &ImportJob<'_>, name: &str, read: Fallible<T>) -> Fallible<Option<T>> {
+pub(super) fn unless_refused<T>(
+    job: &ImportJob<'_>,
+    name: &str,
+    read: Fallible<T>,
+) -> Fallible<Option<T>> {
     match read {
         Err(error) if error.is_transient() => Err(error),
         read => {

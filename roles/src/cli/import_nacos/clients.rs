@@ -13,7 +13,7 @@ use rollcall_core::protocol::nacos::{Instance, NacosService};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::catalog::{SourceService, label, missing, required};
+use super::catalog::{SourceService, label, missing, required, unless_refused};
 use super::job::{ImportJob, in_parallel, rows};
 use super::routes::NacosRoute;
 use super::{Fallible, StatusError};
@@ -27,6 +27,8 @@ const SEARCH_PACE: ClientPace = ClientPace {
     age_max: Duration::from_secs(60),
     reviews_max: 2,
 };
+/// The name of the problem that the list of a client is refused.
+pub(super) const UNREAD_CLIENTS: &str = "some clients";
 const FROZEN: &str = "pushEnabled is false in Nacos, which freezes its lists";
 const ADVICE: &str = "set it to true, and stop the UDP pushes with pushVersion=java:99.0.0 and the same for go, python, c and csharp";
 
@@ -49,7 +51,9 @@ struct ClientPace {
 struct IndexedClient {
     published: Vec<(NacosService, Instance)>,
     read_at: Option<Instant>,
-    is_starting: bool,
+    needs_second_read: bool,
+    /// Why its last read was refused. It keeps its earlier list.
+    refusal: Option<String>,
 }
 
 #[derive(Default)]
@@ -113,7 +117,7 @@ impl ClientIndex {
         };
         if !std::mem::replace(&mut self.has_warned, true) {
             warn(&format!(
-                "{FROZEN}, so health, offline states, weights and metadata cannot be followed; {ADVICE}"
+                "{FROZEN}, so health, offline states, weights and metadata cannot be followed, and removals can be late; {ADVICE}"
             ));
         }
         let pace = ClientPace {
@@ -148,15 +152,26 @@ impl ClientIndex {
                     for (name, _) in &published {
                         job.source.add_namespace(&name.namespace);
                     }
-                    client.is_starting = self.has_read_all && client.read_at.is_none();
+                    client.refusal = None;
+                    client.needs_second_read = self.has_read_all && client.read_at.is_none();
                     (client.published, client.read_at) = (published, Some(Instant::now()));
+                }
+                (Err(error), Some(client)) if !error.is_transient() => {
+                    client.refusal = Some(error.to_string());
+                    (client.read_at, client.needs_second_read) = (Some(Instant::now()), true);
                 }
                 (Err(error), _) => result = Err(error),
                 _ => {}
             }
         }
-        self.has_read_all |= self.clients.values().all(|it| it.read_at.is_some());
-        result
+        self.has_read_all |= self
+            .clients
+            .values()
+            .all(|it| it.read_at.is_some() && it.refusal.is_none());
+        let refusal = self.clients.values().find_map(|it| it.refusal.clone());
+        result?;
+        let read = refusal.map_or(Ok(()), |it| Err(StatusError::Refused(it)));
+        unless_refused(job, UNREAD_CLIENTS, read).map(drop)
     }
 
     /// The new clients, and then those with the oldest lists.
@@ -165,7 +180,9 @@ impl ClientIndex {
         for (id, client) in &self.clients {
             match client.read_at {
                 None => due.push(id.clone()),
-                Some(at) if client.is_starting && now - at >= STARTUP_TIME => due.push(id.clone()),
+                Some(at) if client.needs_second_read && now - at >= STARTUP_TIME => {
+                    due.push(id.clone())
+                }
                 Some(at) if now - at >= pace.age_max => reviews.push((at, id)),
                 Some(_) => {}
             }

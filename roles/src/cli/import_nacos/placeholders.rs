@@ -10,7 +10,6 @@ use rollcall_core::migration::mirror::{ListedInstance, Mirror, MoveProgress, Pla
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::nacos::Instance;
 use rollcall_core::protocol::nacos::placeholder::KEY;
-use rollcall_core::protocol::nacos::tools::namespace_name;
 use rollcall_io::clock::Clock;
 use serde_json::Value;
 
@@ -37,6 +36,7 @@ pub(super) struct PlaceholderKeeper {
     versions: BTreeMap<DataInfoId, String>,
     /// The time of each removal in the history that the mirror has seen.
     removals: BTreeMap<(DataInfoId, String), Value>,
+    started_at: Instant,
     catalog_at: Option<Instant>,
     /// When the catalog was last too old, until the end of that is reported.
     slow_at: Option<Instant>,
@@ -52,6 +52,7 @@ impl PlaceholderKeeper {
             is_credential_refused: AtomicBool::new(false),
             versions: BTreeMap::new(),
             removals: BTreeMap::new(),
+            started_at: Instant::now(),
             catalog_at: None,
             slow_at: None,
         };
@@ -81,6 +82,8 @@ impl PlaceholderKeeper {
         } else if let Some(catalog) = catalog {
             self.on_catalog(catalog);
             self.report_age(job, catalog.read_at.elapsed());
+        } else {
+            self.report_age(job, self.started_at.elapsed());
         }
         let due = self.mirror.due(Clock::monotonic());
         let batch = &due[..due.len().min(limits::PLACEHOLDER_REQUESTS_PER_ROUND)];
@@ -102,10 +105,9 @@ impl PlaceholderKeeper {
             .services
             .iter()
             .map(|(id, it)| (id, &it.instances[..]));
-        let unread = &catalog.unread_namespaces;
         self.mirror
             .on_partial_nacos(Clock::monotonic(), &lists.collect(), |id| {
-                !unread.contains(namespace_name(id.instance_id()))
+                catalog.has_namespace_of(id)
             });
     }
 
@@ -115,7 +117,7 @@ impl PlaceholderKeeper {
         if age > age_max {
             if self.slow_at.replace(Instant::now()).is_none() {
                 warn(&format!(
-                    "Nacos is slow or unreachable: its last list is {} s old, so the placeholders stay",
+                    "Nacos is slow or unreachable: no list has been read for {} s, so the placeholders stay",
                     age.as_secs()
                 ));
             }

@@ -70,7 +70,7 @@ impl ValueCopier {
             }
             let since = before.get(id).copied().unwrap_or(now);
             self.missing_since.insert(id.clone(), since);
-            catalog.is_complete && now - since >= self.grace
+            is_fully_read(catalog, id, stored.get(id)) && now - since >= self.grace
         });
         // An instance is probed as soon as it is stored, so its health check comes first.
         changes.sort_by_key(|(id, _)| kind_of(id));
@@ -103,6 +103,21 @@ fn is_removable(catalog: &NacosCatalog, id: &DataInfoId) -> bool {
             .is_some_and(|it| !it.instances.is_empty()),
         None => kind_of(id) == ItemKind::Persistent || *id == namespaces::id(id.data_id()),
     }
+}
+
+/// Whether the catalog would have a stored value if Nacos had it.
+fn is_fully_read(catalog: &NacosCatalog, id: &DataInfoId, stored: Option<&String>) -> bool {
+    let service = ServiceSettings::service(id).or_else(|| {
+        let (persistent, _) = PersistentInstance::from_stored::<Value>(id, stored?)?;
+        Some(persistent.service.id())
+    });
+    service.map_or(catalog.is_complete, |service| {
+        catalog.has_namespace_of(&service)
+            && catalog
+                .services
+                .get(&service)
+                .is_none_or(|it| it.is_complete)
+    })
 }
 
 /// Records the outcome of a value that needs no write.

@@ -162,9 +162,6 @@ impl TrackedService {
                 .source
                 .get(NacosRoute::Settings, &[namespace, service])?,
         };
-        if !settings.is_null() && !settings["service"].is_object() {
-            return Err(missing("service"));
-        }
         let mut instances = Vec::new();
         for cluster in self.due_clusters() {
             let pairs = [namespace, service, ("clusterName", cluster.as_str())];
@@ -189,12 +186,19 @@ impl TrackedService {
         if !self.is_urgent() || !self.has_current_settings || read.is_err() {
             self.reviewed_at = Some(now);
         }
-        self.was_tried = true;
-        self.has_failed_twice = read.is_err() && self.failure.is_some();
-        self.failure = read.as_ref().err().map(ToString::to_string);
-        let Ok(details) = read else {
-            return;
+        let is_retry = std::mem::replace(&mut self.was_tried, true);
+        let failure = match read.map(|it| self.apply(it)) {
+            Err(error) => Some(error.to_string()),
+            Ok(()) if is_retry && !self.is_complete() => {
+                Some("Nacos lists them, but does not return their details".to_owned())
+            }
+            Ok(()) => None,
         };
+        self.has_failed_twice = failure.is_some() && self.failure.is_some();
+        self.failure = failure;
+    }
+
+    fn apply(&mut self, details: ServiceDetails) {
         if !details.settings.is_null() {
             let (settings, unsupported) = settings_in(&details.settings);
             Arc::make_mut(&mut self.current).settings = Some(settings);
@@ -234,6 +238,7 @@ impl TrackedService {
         self.current = Arc::new(SourceService {
             name: self.overview.name.clone(),
             settings: self.current.settings.clone(),
+            is_complete: self.is_complete(),
             instances,
         });
     }
