@@ -8,13 +8,17 @@
 //!   admission therefore comes first: links, health checks, renewals and pushes.
 //! - The time that other nodes take to finish this core's writes limits how many are in progress (`window`).
 //!
+//! If a single peer keeps the window full, the registrations that would not wait for it overtake the others
+//! (`lagging_peer`).
+//!
 //! Clients take turns in the queue (`waiting`). A request is refused late, because an early refusal
 //! would only cause an early retry.
 //!
 //! In each turn, the driver calls [`AdmissionControl::begin_turn`], passes each request to
 //! [`AdmissionControl::try_start`] or else to [`AdmissionControl::hold`], and then carries out the
-//! decisions of [`AdmissionControl::release`].
+//! decisions of [`AdmissionControl::release`] and [`AdmissionControl::overtake`].
 
+mod lagging_peer;
 mod late_clients;
 mod request;
 mod turn_budget;
@@ -27,6 +31,8 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::support::tables::Seed;
 
+pub use lagging_peer::LaggingPeer;
+use lagging_peer::PeerDemand;
 use late_clients::LateClients;
 pub use request::{AdmissionDecision, RequestSource, RequestTraits, WorkClass};
 use turn_budget::TurnBudget;
@@ -48,6 +54,8 @@ pub struct TurnConditions {
     pub has_deferred_sends: bool,
     /// A peer has missed a heartbeat. Unconfirmed registrations then wait for a failover, not for a busy owner.
     pub has_silent_peer: bool,
+    /// A node is starved of CPU. A silent peer may then be merely busy, and more work would make it busier.
+    pub has_slow_node: bool,
     /// The registrations that this core has sent to their owners.
     pub registrations: WorkProgress,
     /// The writes that it has passed to Raft.
@@ -85,6 +93,10 @@ pub struct AdmissionControl<T> {
     /// The class whose requests start next.
     next_class: usize,
     checks_at: Instant,
+    has_slept: bool,
+    overtakes_at: Instant,
+    /// How many more registrations may overtake although a lagging peer stores a copy of them.
+    copies_left: u64,
     counts: AdmissionCounts,
 }
 
@@ -110,6 +122,9 @@ impl<T> AdmissionControl<T> {
             bytes_max,
             next_class: 0,
             checks_at: Instant::default(),
+            has_slept: false,
+            overtakes_at: Instant::default(),
+            copies_left: limits::ADMISSION_COPIES_MAX,
             counts: AdmissionCounts::default(),
         }
     }
@@ -118,6 +133,7 @@ impl<T> AdmissionControl<T> {
     #[inline]
     pub fn begin_turn(&mut self, now: Instant, conditions: &TurnConditions) {
         let previous = std::mem::replace(&mut self.now, now);
+        self.has_slept = conditions.has_slept;
         if self.budget.is_used() {
             self.budget
                 .adjust(now.since(previous), self.is_behind(), conditions);
@@ -130,10 +146,12 @@ impl<T> AdmissionControl<T> {
         let are_sends_behind = self
             .sends_deferred_since
             .is_some_and(|at| now >= at + limits::ADMISSION_SOCKET_LAG_MAX);
+        self.registrations.has_slow_node = conditions.has_slow_node;
         let registrations = self.registrations.room(now, conditions.registrations);
 
         self.room[WorkClass::Read.index()] = if are_sends_behind { 1 } else { u64::MAX };
-        self.room[WorkClass::Registration.index()] = if conditions.has_silent_peer {
+        let awaits_failover = conditions.has_silent_peer && !conditions.has_slow_node;
+        self.room[WorkClass::Registration.index()] = if awaits_failover {
             u64::MAX
         } else {
             registrations
@@ -149,6 +167,12 @@ impl<T> AdmissionControl<T> {
         now < self.now + limits::ADMISSION_TURN_MIN
             && self.budget.is_barely_used()
             && !self.has_waiting()
+    }
+
+    /// Whether a turn at `now` that sends long responses counts as part of the turn that started their requests.
+    /// A core that sheds load would otherwise take those requests for cheap, and start more than it can send in time.
+    pub fn awaits_sends(&self, now: Instant) -> bool {
+        self.is_shedding() && now < self.now + limits::ADMISSION_WAIT_MAX_WHEN_SHEDDING
     }
 
     /// The time of the current turn.
@@ -251,8 +275,42 @@ impl<T> AdmissionControl<T> {
                 if visit.refused > 0 {
                     self.on_late_registration(source);
                 }
+                let earned = visit.started * limits::ADMISSION_COPIES_PER_START;
+                self.copies_left = limits::ADMISSION_COPIES_MAX.min(self.copies_left + earned);
             }
         }
+    }
+
+    /// After [`Self::release`], appends the waiting registrations that only a lagging peer holds up, although
+    /// their confirmations would not wait for it.
+    ///
+    /// `ring_hash_of` decodes a request to find its service, so only a core with time to spare does this.
+    pub fn overtake<'a>(
+        &mut self,
+        find_peer: impl FnOnce() -> Option<LaggingPeer<'a>>,
+        ring_hash_of: impl FnMut(&T) -> Option<u64>,
+        out: &mut Vec<AdmissionDecision<T>>,
+    ) {
+        let waiting = &mut self.waiting[WorkClass::Registration.index()];
+        let room = self.budget.left();
+        if waiting.is_empty() || !self.has_slept || room == 0 || self.now < self.overtakes_at {
+            return;
+        }
+        self.overtakes_at = self.now + limits::ADMISSION_CHECK_INTERVAL;
+        let Some(peer) = find_peer() else {
+            return;
+        };
+        let may_start = |ring_hash| match peer.demand_of(ring_hash) {
+            PeerDemand::Nothing => true,
+            PeerDemand::Copy if self.copies_left > 0 => {
+                self.copies_left -= 1;
+                true
+            }
+            PeerDemand::Copy | PeerDemand::TooMuch => false,
+        };
+        let started = waiting.start_selected(room, ring_hash_of, may_start, out);
+        self.budget.spend(started);
+        self.registrations.disregard(started);
     }
 
     /// Drops the waiting requests of a client that has disconnected. Returns its deregistrations, which

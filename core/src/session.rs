@@ -26,7 +26,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::admission::WorkProgress;
+use crate::admission::{LaggingPeer, WorkProgress};
 use crate::cluster::link::PeerProtocols;
 use crate::cluster::peer_message::RetainedPuts;
 use crate::cluster::slots::SlotTable;
@@ -217,6 +217,12 @@ impl Session {
     #[inline]
     pub fn registration_progress(&self) -> WorkProgress {
         self.connection_side.progress
+    }
+
+    /// The peer that alone delays confirmations. The services whose home is this core stand for all.
+    pub fn lagging_peer(&self) -> Option<LaggingPeer<'_>> {
+        self.service_side
+            .lagging_peer(self.context.identity.me.node)
     }
 
     /// Appends the per-connection bytes of a push to `out`, and returns what must follow them.

@@ -1,5 +1,7 @@
 //! Tests of admission control, with models of a slow core and of a slow owner.
 
+mod lagging_peer;
+
 use super::*;
 use crate::model::names::{ConnectId, CoreId};
 use crate::support::address_key::AddressKey;
@@ -494,4 +496,63 @@ fn work_that_bypasses_admission_cannot_keep_the_window_shut() {
             .count(),
         25
     );
+}
+
+#[test]
+fn the_first_refusals_come_before_a_request_has_waited_two_seconds() {
+    let mut control = control();
+    assert_eq!(control.hold(at(0), registration(1), ()), Ok(()));
+
+    assert_eq!(
+        release(&mut control, at(1_800), unconfirmed(1_000)),
+        [Refuse(())]
+    );
+}
+
+#[test]
+fn only_a_core_that_sheds_load_counts_its_sends_toward_the_turn() {
+    let mut control = AdmissionControl::new(Seed(1), 0);
+    control.begin_turn(at(0), &unconfirmed(0));
+    assert!(!control.awaits_sends(at(100)));
+
+    assert_eq!(control.hold(at(0), registration(1), ()), Err(()));
+
+    assert_eq!(
+        [700, 750].map(|ms| control.awaits_sends(at(ms))),
+        [true, false]
+    );
+    control.begin_turn(at(1_000), &unconfirmed(0));
+    assert!(!control.awaits_sends(at(1_100)));
+}
+
+#[test]
+fn a_silent_peer_that_may_be_slow_gets_no_more_registrations() {
+    let mut control = control::<()>();
+    let conditions = TurnConditions {
+        has_silent_peer: true,
+        has_slow_node: true,
+        ..unconfirmed(1_000)
+    };
+
+    control.begin_turn(at(0), &conditions);
+
+    assert!(!control.try_start(WorkClass::Registration));
+}
+
+#[test]
+fn a_slow_node_gets_no_more_registrations_before_it_has_confirmed_some() {
+    for (has_slow_node, opens_at_ms) in [(false, 2_000), (true, 8_000)] {
+        let mut control = control::<()>();
+        let conditions = TurnConditions {
+            has_slow_node,
+            ..unconfirmed(1_000)
+        };
+
+        let opened_at_ms = (0..10_000).step_by(100).find(|&ms| {
+            control.begin_turn(at(ms), &conditions);
+            control.try_start(WorkClass::Registration)
+        });
+
+        assert_eq!(opened_at_ms, Some(opens_at_ms));
+    }
 }

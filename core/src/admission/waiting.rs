@@ -3,6 +3,7 @@
 //! Each source stands in one of four lines. An SDK mostly waits for each response, so it has a single
 //! request and stands in a short line. A client that floods has several, and stands behind its like.
 
+use std::cell::OnceCell;
 use std::collections::VecDeque;
 
 use super::{AdmissionDecision, RequestSource, RequestTraits, WorkClass};
@@ -36,6 +37,8 @@ struct WaitingRequest<T> {
     request: T,
     arrived_at: Instant,
     traits: RequestTraits,
+    /// That of its service, once the request has been decoded.
+    ring_hash: OnceCell<Option<u64>>,
 }
 
 #[derive(Debug)]
@@ -143,6 +146,7 @@ impl<T> WaitingRequests<T> {
             request,
             arrived_at: now,
             traits,
+            ring_hash: OnceCell::new(),
         });
     }
 
@@ -187,6 +191,54 @@ impl<T> WaitingRequests<T> {
             };
         }
         SourceVisit::default()
+    }
+
+    /// Starts up to `room` requests whose services `may_start` selects, and returns their number. Those for one
+    /// service keep their order, provided that `may_start` selects no service that it has once declined.
+    pub(super) fn start_selected(
+        &mut self,
+        room: u64,
+        mut ring_hash_of: impl FnMut(&T) -> Option<u64>,
+        mut may_start: impl FnMut(u64) -> bool,
+        out: &mut Vec<AdmissionDecision<T>>,
+    ) -> u64 {
+        let (mut started, mut decodes_left) = (0, room * limits::ADMISSION_DECODES_PER_START);
+        for (source, ticket) in self.lines.entries.iter().flatten() {
+            let Some(queue) = self
+                .sources
+                .get_mut(source)
+                .filter(|it| it.ticket == *ticket)
+            else {
+                continue;
+            };
+            let mut index = 0;
+            while let Some(waiting) = queue.requests.get(index) {
+                if started == room || decodes_left == 0 {
+                    return started;
+                }
+                let ring_hash = *waiting.ring_hash.get_or_init(|| {
+                    decodes_left -= 1;
+                    ring_hash_of(&waiting.request)
+                });
+                match ring_hash.map(&mut may_start) {
+                    Some(true) => {
+                        started += 1;
+                        out.extend(
+                            queue
+                                .take(index, &mut self.totals)
+                                .map(AdmissionDecision::Start),
+                        );
+                    }
+                    Some(false) => index += 1,
+                    // Any later request may be for the same instance.
+                    None => break,
+                }
+            }
+            if queue.requests.is_empty() {
+                self.sources.remove(source);
+            }
+        }
+        started
     }
 
     /// Refuses the requests that arrived before `cutoff`, and returns their number. One that must not be

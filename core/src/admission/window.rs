@@ -39,6 +39,8 @@ pub(super) struct ProgressWindow {
     stuck_through: u64,
     /// The next value of `stuck_through`, and when it applies.
     next_stuck: (u64, Instant),
+    /// The work may be queued at a node that is starved of CPU, so it counts as stuck much later.
+    pub(super) has_slow_node: bool,
 }
 
 impl ProgressWindow {
@@ -53,6 +55,7 @@ impl ProgressWindow {
             aged_at: Instant::default(),
             stuck_through: 0,
             next_stuck: (0, Instant::default()),
+            has_slow_node: false,
         }
     }
 
@@ -77,6 +80,12 @@ impl ProgressWindow {
         size.saturating_sub(in_progress).max(room_min)
     }
 
+    /// Lets this many completions make no room, because their work avoids the node that fills the window.
+    pub(super) fn disregard(&mut self, count: u64) {
+        self.forgotten += count;
+        self.shared += count;
+    }
+
     #[inline]
     fn measure(&mut self, now: Instant, progress: WorkProgress) {
         if let Some((_, began_at)) = self.timed.take_if(|(count, _)| progress.finished >= *count) {
@@ -93,13 +102,18 @@ impl ProgressWindow {
         let recent = progress.finished.saturating_sub(self.forgotten);
         // At a steady rate, this keeps the completions of `time`, however often it runs.
         let kept = recent as f64 * self.time.div_duration_f64(self.time + elapsed);
-        self.forgotten = progress.finished.saturating_sub(kept as u64);
+        // A disregarded request may have been invalid, and then never counts as started.
+        self.forgotten = progress
+            .started
+            .min(self.forgotten + recent.saturating_sub(kept as u64));
+        self.shared = progress.started.min(self.shared);
         // Work that ends within its turn is never timed.
         if progress.started == progress.finished && self.timed.is_none() {
             self.latency = Duration::ZERO;
         }
         let (started, due_at) = self.next_stuck;
-        if due_at <= now {
+        let extension = limits::ADMISSION_STUCK_EXTENSION * u32::from(self.has_slow_node);
+        if due_at + extension <= now {
             self.stuck_through = started;
             self.next_stuck = (progress.started, now + limits::ADMISSION_STUCK_AFTER);
         }

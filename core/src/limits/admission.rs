@@ -52,8 +52,23 @@ pub const ADMISSION_STORED_WRITE_TIME: Duration = Duration::from_millis(700);
 pub const ADMISSION_STORED_WRITES_MIN: u64 = 16;
 /// Work that is unfinished after this long waits for something other than its turn, and holds up no other work.
 pub const ADMISSION_STUCK_AFTER: Duration = Duration::from_secs(2);
+/// While a node is starved of CPU, registrations get this much longer. Replacing them every few seconds would
+/// send that node more than it finishes.
+pub const ADMISSION_STUCK_EXTENSION: Duration = Duration::from_secs(6);
 /// A peer that has been silent for this long has missed a heartbeat, and is not just busy.
 pub const ADMISSION_PEER_SILENCE: Duration = Duration::from_millis(1_300);
+/// A peer lags if it alone delays confirmations, and by this long. Registrations that would not wait for it
+/// then overtake the others.
+pub const ADMISSION_PEER_LAG_MIN: Duration = Duration::from_millis(1_500);
+/// Once it lags by this long, only those overtake of which it stores no copy.
+pub const ADMISSION_PEER_LAG_MAX: Duration = Duration::from_secs(8);
+/// Until then, it gets the copies of this many for each registration that has waited for its turn. So a
+/// slower peer gets fewer.
+pub const ADMISSION_COPIES_PER_START: u64 = 4;
+/// Maximum number of those copies in one burst.
+pub const ADMISSION_COPIES_MAX: u64 = ADMISSION_COPIES_PER_START * ADMISSION_REGISTRATIONS_MIN;
+/// To find those registrations, a turn decodes at most this many for each one that it may start.
+pub const ADMISSION_DECODES_PER_START: u64 = 4;
 /// A Bolt connection with this many waiting requests is not read, as a gRPC client cannot open more calls.
 pub const ADMISSION_WAITING_PER_CONNECTION_MAX: usize = 128;
 /// The memory of a waiting request, apart from its content.

@@ -1,14 +1,17 @@
 //! Runs a core's admission control in each turn, and hands the requests that have waited back to their
 //! front ends.
 
-use rollcall_core::admission::{AdmissionControl, AdmissionDecision, TurnConditions};
+use rollcall_core::admission::{AdmissionDecision, TurnConditions};
 use rollcall_core::limits;
-use rollcall_core::machine::Instant;
+use rollcall_core::model::names::{DEFAULT_ZONE, Interner};
+use rollcall_core::protocol::bolt::{self, Decoded};
+use rollcall_core::protocol::nacos::request::{NacosCall, NacosRequest};
+use rollcall_core::session::request::ClientRequest;
 use rollcall_io::net::Net;
 
 use crate::apis::ClientApis;
 use crate::bolt::{Bolt, ClientHandler};
-use crate::gateway::HeldRequest;
+use crate::gateway::{Gateway, HeldRequest};
 
 /// The event loop's side of admission control.
 #[derive(Default)]
@@ -17,7 +20,7 @@ pub struct AdmissionDriver {
     pub has_slept: bool,
     /// A peer had missed a heartbeat at the last probe.
     pub has_silent_peer: bool,
-    /// A node is starved of CPU. A silent peer may then be merely busy, and more work would make it busier.
+    /// A node is starved of CPU.
     pub has_slow_node: bool,
     decisions: Vec<AdmissionDecision<HeldRequest>>,
 }
@@ -36,10 +39,11 @@ impl AdmissionDriver {
         let (bolt, grpc) = (net.backlog(), apis.nacos.backlog());
         let has_deferred_sends = bolt.has_deferred_sends || grpc.has_deferred_sends;
         if has_deferred_sends
-            && awaits_sends(
-                &apis.gateway.requests.borrow(),
-                handler.engine.now().monotonic,
-            )
+            && apis
+                .gateway
+                .requests
+                .borrow()
+                .awaits_sends(handler.engine.now().monotonic)
         {
             return;
         }
@@ -50,7 +54,8 @@ impl AdmissionDriver {
                 && input_lag <= limits::ADMISSION_SOCKET_LAG_MAX,
             input_lag,
             has_deferred_sends,
-            has_silent_peer: self.has_silent_peer && !self.has_slow_node,
+            has_silent_peer: self.has_silent_peer,
+            has_slow_node: self.has_slow_node,
             registrations: handler.engine.peek_session().registration_progress(),
             stored_writes: apis.gateway.control.write_progress(),
         };
@@ -74,6 +79,7 @@ impl AdmissionDriver {
             .requests
             .borrow_mut()
             .release(&mut self.decisions);
+        overtake(handler, &apis.gateway, &mut self.decisions);
         let has_decided = !self.decisions.is_empty();
         for decision in self.decisions.drain(..) {
             match decision {
@@ -99,11 +105,34 @@ impl AdmissionDriver {
     }
 }
 
-/// Whether the turns that send long responses count as part of the turn that started their requests. A core
-/// that sheds load would otherwise take those requests for cheap, and start more than it can send in time.
-fn awaits_sends(control: &AdmissionControl<HeldRequest>, now: Instant) -> bool {
-    let began_at = control.turn_began_at();
-    let is_recent = |at| began_at.since(at) < limits::ADMISSION_SHEDDING_PERIOD;
-    control.counts().refused_at.is_some_and(is_recent)
-        && now.since(began_at) < limits::ADMISSION_WAIT_MAX_WHEN_SHEDDING
+/// Lets registrations overtake those that wait for a lagging peer.
+#[inline(never)]
+fn overtake(
+    handler: &ClientHandler,
+    gateway: &Gateway,
+    out: &mut Vec<AdmissionDecision<HeldRequest>>,
+) {
+    gateway.requests.borrow_mut().overtake(
+        || handler.engine.peek_session().lagging_peer(),
+        |request| ring_hash_of(request, &mut gateway.names.borrow_mut()),
+        out,
+    );
+}
+
+/// Decodes a registration to find its service. The queue does not have the content of an HTTP request.
+fn ring_hash_of(request: &HeldRequest, names: &mut Interner) -> Option<u64> {
+    match request {
+        HeldRequest::Bolt(_, bytes) => {
+            let Ok(Decoded::Frame { frame, .. }) = bolt::decode(bytes) else {
+                return None;
+            };
+            let request = ClientRequest::decode(&frame, names, DEFAULT_ZONE).ok()?;
+            Some(request.data_info_id()?.ring_hash())
+        }
+        HeldRequest::Grpc(call) => match NacosCall::decode(&call.message).ok()?.request {
+            NacosRequest::Publish { service, .. } => Some(service.data_info_id(names).ring_hash()),
+            _ => None,
+        },
+        HeldRequest::Task(_) => None,
+    }
 }

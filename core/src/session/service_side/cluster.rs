@@ -45,7 +45,7 @@ const TAKEOVER_DIGEST_PROTOCOL: u8 = 5;
 /// The state that a session has only in cluster mode.
 #[derive(Debug)]
 pub(super) struct SessionCluster {
-    table: Arc<SlotTable>,
+    pub(super) table: Arc<SlotTable>,
     /// The newest table version that an owner has used in a message.
     owner_table_version: TableVersion,
     /// The removals that this session made, or that superseded its claims. They are sent to each new owner.

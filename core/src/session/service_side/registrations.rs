@@ -496,6 +496,15 @@ impl SessionRegistrations {
         (!change.is_check || change.pending.is_some()).then_some(&change.data_info_id)
     }
 
+    /// The service and the age of each change whose confirmation is overdue.
+    pub(super) fn late_changes(&self) -> impl Iterator<Item = (&DataInfoId, Duration)> {
+        let late = self
+            .changes
+            .iter()
+            .filter(|it| it.timeouts > 0 && !it.is_retry);
+        late.map(|it| (&it.data_info_id, limits::RESEND_AFTER * it.timeouts))
+    }
+
     pub(super) fn is_unconfirmed(&self, token: Token) -> bool {
         self.changes.contains(token)
     }

@@ -3,6 +3,7 @@
 use crate::auth::AccessKey;
 use std::time::Duration;
 
+use crate::admission::LaggingPeer;
 use crate::cluster::peer_message::RetainedPuts;
 use crate::machine::{Instant, Now};
 use crate::meta::{overrides, time_scale};
@@ -110,6 +111,16 @@ impl ServiceSide {
 
     pub(in crate::session) fn retained_puts(&self) -> Option<&RetainedPuts> {
         Some(&self.cluster.as_ref()?.retained)
+    }
+
+    pub(in crate::session) fn lagging_peer(&self, me: NodeId) -> Option<LaggingPeer<'_>> {
+        let table = &self.cluster.as_ref()?.table;
+        let late = self.registrations.late_changes();
+        LaggingPeer::find(
+            table,
+            me,
+            late.map(|(service, age)| (table.slot_of(service), age)),
+        )
     }
 
     pub(in crate::session) fn drain(&mut self) {

@@ -81,6 +81,10 @@ impl UnconfirmedChanges {
         self.slots.len()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &UnconfirmedChange> {
+        self.slots.iter().map(|(_, it)| it)
+    }
+
     /// The token that the next inserted change will have.
     pub(super) fn next_token(&self) -> Token {
         let generation = self.generation.wrapping_add(1);
