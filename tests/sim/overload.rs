@@ -1,18 +1,18 @@
 //! Tests with slow nodes and retrying clients. `--nocapture` shows the figures of each run.
 
 use crate::number_from_env;
-use crate::owners::{self, OmittedRule, OverloadPlan};
+use crate::owners::{self, OmittedRule, OverloadFault, OverloadPlan};
 
 const ALL_SLOW: OverloadPlan = OverloadPlan {
     slow_nodes: 3,
-    kills_a_node: false,
+    fault: None,
 };
 const ONE_SLOW: OverloadPlan = OverloadPlan {
     slow_nodes: 1,
-    kills_a_node: false,
+    fault: None,
 };
 
-/// The seed decides how many cores each node has, so each test starts at another one.
+/// The seed decides how many cores each node has, so the tests start at different ones.
 fn holds(plan: OverloadPlan, first_seed: u64) {
     let first = number_from_env("ROLLCALL_SIM_SEED").unwrap_or(first_seed);
     let count = number_from_env("ROLLCALL_SIM_SEEDS").unwrap_or(1);
@@ -37,7 +37,7 @@ fn fast_nodes_do_not_overwhelm_a_slow_one() {
 fn two_slow_nodes_take_over_from_a_killed_one() {
     holds(
         OverloadPlan {
-            kills_a_node: true,
+            fault: Some(OverloadFault::Killed),
             ..ALL_SLOW
         },
         4,
@@ -48,10 +48,32 @@ fn two_slow_nodes_take_over_from_a_killed_one() {
 fn a_slow_and_a_fast_node_take_over_from_a_killed_one() {
     holds(
         OverloadPlan {
-            kills_a_node: true,
+            fault: Some(OverloadFault::Killed),
             ..ONE_SLOW
         },
         6,
+    );
+}
+
+#[test]
+fn slow_nodes_remove_a_frozen_one_and_take_over() {
+    holds(
+        OverloadPlan {
+            fault: Some(OverloadFault::Frozen),
+            ..ALL_SLOW
+        },
+        8,
+    );
+}
+
+#[test]
+fn a_lagging_node_holds_up_only_the_changes_that_need_it() {
+    holds(
+        OverloadPlan {
+            slow_nodes: 0,
+            fault: Some(OverloadFault::Lagging),
+        },
+        0,
     );
 }
 

@@ -53,7 +53,7 @@ use nodes::ClusterWorld;
 pub(crate) use fleet::run_drills;
 pub(crate) use graces::{run_moves_in_grace, run_silent_loss};
 pub(crate) use omissions::OmittedRule;
-pub(crate) use overload::{OverloadPlan, run_overload};
+pub(crate) use overload::{OverloadFault, OverloadPlan, run_overload};
 pub(crate) use power_losses::{is_fit_for_power_losses, run_power_losses};
 pub(crate) use restarts::{is_fit_for_restarts, run_overloaded_restart, run_restarts};
 pub(crate) use scenario::{OutageKind, Scenario};

@@ -23,9 +23,8 @@ const INSTANCES: usize = 6 * CLIENTS;
 const SERVICES: usize = 251;
 const TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// How often a change is sent even if a newer one has followed. The last change of an instance is sent until
-/// it succeeds. Each try keeps the load high for up to 3.5 s after the offered rate has fallen.
-const TRIES: u32 = 2;
+/// How often a change is sent. The last change of an instance is sent until it succeeds.
+const TRIES: u32 = 3;
 const DEREGISTRATIONS_PER_MILLE: u64 = 20;
 
 /// What has happened to requests.
@@ -34,6 +33,9 @@ pub(super) struct LoadTally {
     /// Includes the retries.
     pub(super) sent: u64,
     pub(super) in_time: u64,
+    /// The new changes that do not wait for the lagging node, and the timely responses to them.
+    pub(super) independent: u64,
+    pub(super) independent_in_time: u64,
     pub(super) refused: u64,
     pub(super) timed_out: u64,
     /// The refusals of admission control, to any client of the world.
@@ -46,6 +48,8 @@ struct LoadInstance {
     service: DataInfoId,
     name: String,
     is_wanted: bool,
+    /// A node lags, but is not its session node, its owner or its first replica.
+    is_independent: bool,
     last_sent: u32,
     last_deregistration: u32,
     last_acknowledged: u32,
@@ -71,6 +75,9 @@ pub(super) struct ClientLoad {
     open: BTreeMap<u32, LoadAttempt>,
     retries: VecDeque<LoadAttempt>,
     last_request: u32,
+    /// Whether a change gets no further try once a later request for its instance has succeeded. The SOFARegistry
+    /// SDK sends none, because it keeps one task for each registration.
+    pub(super) skips_confirmed: bool,
     pub(super) tally: LoadTally,
 }
 
@@ -84,6 +91,7 @@ impl ClientLoad {
             open: BTreeMap::new(),
             retries: VecDeque::new(),
             last_request: 0,
+            skips_confirmed: false,
             tally: LoadTally::default(),
         }
     }
@@ -114,6 +122,7 @@ impl ClientLoad {
         if is_success {
             self.tally.in_time += 1;
             let instance = &mut self.instances[attempt.instance];
+            self.tally.independent_in_time += u64::from(instance.is_independent);
             instance.last_acknowledged = instance.last_acknowledged.max(reply_to.request_id);
         } else {
             self.tally.refused += 1;
@@ -130,7 +139,11 @@ impl ClientLoad {
     }
 
     fn retry(&mut self, now: Instant, request_id: u32, failed: LoadAttempt) {
-        if failed.number < TRIES || self.instances[failed.instance].last_sent == request_id {
+        let instance = &self.instances[failed.instance];
+        if self.skips_confirmed && instance.last_acknowledged > request_id {
+            return;
+        }
+        if failed.number < TRIES || instance.last_sent == request_id {
             self.retries.push_back(LoadAttempt {
                 number: failed.number + 1,
                 due_at: now + RETRY_PAUSE,
@@ -149,6 +162,7 @@ impl ClusterWorld {
                 service: DataInfoId::new(&format!("load-{}", instance % SERVICES), "", ""),
                 name: format!("i{instance}"),
                 is_wanted: true,
+                is_independent: false,
                 last_sent: 0,
                 last_deregistration: 0,
                 last_acknowledged: 0,
@@ -167,6 +181,16 @@ impl ClusterWorld {
                     self.send_attempt(instance, 1);
                 }
             }
+        }
+    }
+
+    /// Marks the instances whose confirmations do not wait for this node.
+    pub(super) fn mark_independent_of(&mut self, node: usize) {
+        let table = self.meta.table().expect("the cluster was founded");
+        for (instance, one) in self.load.instances.iter_mut().enumerate() {
+            let mut awaited = table.row(table.slot_of(&one.service)).holders().take(2);
+            one.is_independent = self.load.wires[instance % CLIENTS].node != node
+                && awaited.all(|it| node_index(it) != node);
         }
     }
 
@@ -218,6 +242,7 @@ impl ClusterWorld {
             load.wires[instance % CLIENTS],
             &mut load.instances[instance],
         );
+        load.tally.independent += u64::from(one.is_independent && number == 1);
         one.last_sent = request_id;
         if !one.is_wanted {
             one.last_deregistration = request_id;

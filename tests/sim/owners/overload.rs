@@ -17,6 +17,11 @@ use super::{NEVER, TICK};
 /// Three such nodes store about 1,000 registrations a second.
 const SLOW_WORK_PER_SECOND: u32 = 20_000;
 const FAST_WORK_PER_SECOND: u32 = 20 * SLOW_WORK_PER_SECOND;
+const LAGGING_WORK_PER_SECOND: u32 = FAST_WORK_PER_SECOND / 50;
+/// More than a cluster with such a node can store.
+const LAGGING_CHANGES_PER_SECOND: u64 = 600;
+/// The lease of a node with its extension, and the time for the removal to commit.
+const REMOVAL_SECONDS: u64 = 8;
 /// Enough unfinished changes to saturate the nodes, and too few to overload them.
 const SATURATING_CHANGES: usize = 600;
 const TICKS_PER_SECOND: u64 = (Duration::from_secs(1).as_millis() / TICK.as_millis()) as u64;
@@ -30,8 +35,18 @@ const SAMPLE_SECONDS: u64 = 4;
 pub(crate) struct OverloadPlan {
     /// This many of the first nodes are slow.
     pub(crate) slow_nodes: usize,
-    /// Whether the last node is killed early in the overload. It returns after the recovery.
-    pub(crate) kills_a_node: bool,
+    pub(crate) fault: Option<OverloadFault>,
+}
+
+/// What happens to the last node in the overload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OverloadFault {
+    /// It returns after the recovery.
+    Killed,
+    /// It hangs, and is killed once the cluster has removed it.
+    Frozen,
+    /// It has a fiftieth of the CPU of a fast node.
+    Lagging,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -77,6 +92,9 @@ struct OverloadRun {
 impl OverloadRun {
     fn run_phases(&mut self) -> Result<(), String> {
         self.prepare()?;
+        if self.plan.fault == Some(OverloadFault::Lagging) {
+            return self.run_with_lagging_node();
+        }
         self.offer(OfferedLoad::Saturating, 2)?;
         let saturated = self.offer(OfferedLoad::Saturating, SAMPLE_SECONDS)?;
         let capacity = saturated.in_time / SAMPLE_SECONDS;
@@ -90,6 +108,45 @@ impl OverloadRun {
 
         let capacity = self.overload(capacity)?;
 
+        self.recover(capacity)
+    }
+
+    fn run_with_lagging_node(&mut self) -> Result<(), String> {
+        let node = self.world.processes.len() - 1;
+        self.world.limit_cpu(node, LAGGING_WORK_PER_SECOND);
+        self.world.mark_independent_of(node);
+        let offered = OfferedLoad::PerSecond(LAGGING_CHANGES_PER_SECOND);
+        self.offer(offered, HALF_OVERLOAD_SECONDS)?;
+        let tally = self.offer(offered, 2 * HALF_OVERLOAD_SECONDS)?;
+        self.require(tally.shed > 0, "the load does not overload any node")?;
+        self.require(
+            10 * tally.independent_in_time > 9 * tally.independent,
+            "a lagging node holds up changes that do not need it",
+        )?;
+        self.world.limit_cpu(node, FAST_WORK_PER_SECOND);
+        self.recover(LAGGING_CHANGES_PER_SECOND)
+    }
+
+    /// Freezes a node, and waits for its removal.
+    fn freeze(&mut self, node: usize, offered: OfferedLoad) -> Result<(), String> {
+        let now = self.world.now.monotonic;
+        let removed_by = now + Duration::from_secs(REMOVAL_SECONDS);
+        self.world.mark_unstable(removed_by);
+        self.world.mark_faulty(node, removed_by);
+        self.world.process_mut(node).frozen = now..NEVER;
+        self.offer(offered, REMOVAL_SECONDS)?;
+        let is_removed = self
+            .world
+            .meta
+            .state()
+            .node(self.world.node_ids[node])
+            .is_none();
+        self.require(is_removed, "a frozen node stays in the cluster")
+    }
+
+    fn recover(&mut self, capacity: u64) -> Result<(), String> {
+        // The overload has more retries than the SDK sends. Those of confirmed changes must not outlast it.
+        self.world.load.skips_confirmed = true;
         let half = OfferedLoad::PerSecond(capacity / 2);
         self.offer(half, RECOVERY_SECONDS)?;
         let recovered = self.offer(half, SAMPLE_SECONDS)?;
@@ -125,8 +182,11 @@ impl OverloadRun {
     fn overload(&mut self, mut capacity: u64) -> Result<u64, String> {
         let offered = OfferedLoad::PerSecond(capacity * 5 / 2);
         self.offer(offered, SAMPLE_SECONDS)?;
-        if self.plan.kills_a_node {
+        if let Some(fault) = self.plan.fault {
             let node = self.world.processes.len() - 1;
+            if fault == OverloadFault::Frozen {
+                self.freeze(node, offered)?;
+            }
             self.world.crash(node).restarts_at = NEVER;
             self.world.move_load_from(node);
             // Each survivor gets a half of the load instead of a third.
@@ -135,7 +195,7 @@ impl OverloadRun {
         let early_seconds = HALF_OVERLOAD_SECONDS - SAMPLE_SECONDS;
         let early = self.offer(offered, early_seconds)?;
         // A failover may take all of that time.
-        if !self.plan.kills_a_node {
+        if self.plan.fault.is_none() {
             self.require_half(early.in_time / early_seconds, capacity)?;
         }
         let late = self.offer(offered, HALF_OVERLOAD_SECONDS)?;

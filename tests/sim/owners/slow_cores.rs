@@ -14,8 +14,8 @@ use rollcall_core::cluster::load::{CoreLoadMeter, LoadSigns};
 use rollcall_core::cluster::peer_message::PeerPayload;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::CoreId;
-use rollcall_core::session::{self, request::ClientRequest};
+use rollcall_core::model::names::{CoreId, DataInfoId};
+use rollcall_core::session::{self, Session, request::ClientRequest};
 
 use super::nodes::ClusterWorld;
 use super::omissions::OmittedRule;
@@ -28,6 +28,8 @@ const INPUT_WORK: u32 = 2;
 const START_WORK: u32 = 24;
 /// The further work of a request that is refused.
 const REFUSAL_WORK: u32 = 1;
+/// The work of finding the service of a waiting request.
+const DECODE_WORK: u32 = 8;
 /// The further work for each publisher in a peer's message.
 const PUBLISHER_WORK: u32 = 10;
 const REQUEST_BYTES: usize = 1 << 10;
@@ -104,6 +106,15 @@ fn work_of(input: &CoreInput) -> u32 {
     INPUT_WORK + PUBLISHER_WORK * publishers as u32
 }
 
+/// The service of a waiting request, unless that has come over HTTP.
+fn service_of(input: &CoreInput) -> Option<&DataInfoId> {
+    match input {
+        CoreInput::Session(session::Event::Request { request, .. }) => request.data_info_id(),
+        CoreInput::Gateway(input) => input.grpc_service(),
+        _ => None,
+    }
+}
+
 impl ClusterWorld {
     /// Gives a running process a CPU quota, which its cores share equally.
     pub(super) fn limit_cpu(&mut self, node: usize, work_per_second: u32) {
@@ -111,6 +122,10 @@ impl ClusterWorld {
         let workers = &mut self.process_mut(node).workers;
         let time_per_work = Duration::from_secs(workers.len() as u64) / work_per_second;
         for worker in workers {
+            if let Some(slow) = &mut worker.slow {
+                slow.time_per_work = time_per_work;
+                continue;
+            }
             worker.slow = Some(Box::new(SlowCore {
                 admission: AdmissionControl::new(seed, limits::PARTIAL_BYTES_PER_CORE_MAX / 2),
                 time_per_work,
@@ -146,7 +161,8 @@ impl ClusterWorld {
         };
         let conditions = TurnConditions {
             has_slept: slow.free_at <= previous_tick && !slow.is_due(previous_tick),
-            has_silent_peer: slow.has_silent_peer && !slow.has_slow_node,
+            has_silent_peer: slow.has_silent_peer,
+            has_slow_node: slow.has_slow_node,
             registrations: worker.engine.peek_session().registration_progress(),
             ..TurnConditions::default()
         };
@@ -162,7 +178,10 @@ impl ClusterWorld {
         } else {
             inbox.splice(..0, slow.unread.drain(..));
             slow.admission.begin_turn(now, &conditions);
-            self.admit_requests(&mut slow, inbox);
+            let session = self.process(node).workers[core.index()]
+                .engine
+                .peek_session();
+            self.admit_requests(&mut slow, session, inbox);
             slow.serves_only_peers = slow.free_at.since(now) >= limits::PEER_TURN_AFTER;
         }
         self.log(|| {
@@ -174,7 +193,7 @@ impl ClusterWorld {
         self.check_start_order(node, inbox);
     }
 
-    fn admit_requests(&self, slow: &mut SlowCore, inbox: &mut Vec<CoreInput>) {
+    fn admit_requests(&self, slow: &mut SlowCore, session: &Session, inbox: &mut Vec<CoreInput>) {
         let now = self.now.monotonic;
         let starts_all = self.omitted == Some(OmittedRule::AdmissionControlled);
         for input in std::mem::take(inbox) {
@@ -191,6 +210,16 @@ impl ClusterWorld {
         }
         let mut decisions = Vec::new();
         slow.admission.release(&mut decisions);
+        let mut decodes = 0;
+        let decode = |input: &CoreInput| {
+            decodes += 1;
+            service_of(input).map(DataInfoId::ring_hash)
+        };
+
+        slow.admission
+            .overtake(|| session.lagging_peer(), decode, &mut decisions);
+
+        slow.spend(decodes * DECODE_WORK);
         for decision in decisions {
             slow.carry_out(decision, inbox);
         }

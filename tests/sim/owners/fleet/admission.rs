@@ -2,12 +2,22 @@
 
 use rollcall_core::admission::{OVERLOADED, RequestSource, RequestTraits, WorkClass};
 use rollcall_core::gateway::{Refusal, RefusalKind, answers};
+use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::nacos::failure::CallType;
 use rollcall_core::support::address_key::AddressKey;
 
 use super::gateway::{GatewayInput, address_of};
 use super::{CallKind, Delivery, Fleet, SDKS, Sdk};
+
+impl GatewayInput {
+    pub(in crate::owners) fn grpc_service(&self) -> Option<&DataInfoId> {
+        match self {
+            Self::Call { app, service, .. } if SDKS[*app].is_grpc() => Some(service),
+            _ => None,
+        }
+    }
+}
 
 impl Fleet {
     /// Classifies a call as the front ends do. Heartbeats and health checks bypass admission control.

@@ -130,12 +130,11 @@ impl ClusterWorld {
         }
     }
 
-    /// Load must not make a client register again, because that is more load. The loss or the return of a
-    /// node does, because a home may have missed a change.
+    /// Load must not make a client register again, because that is more load.
     pub(super) fn check_lease_is_known(&mut self, call: OpenCall, result: &CallResult) {
         let provider = &self.fleet.apps[call.app].provider;
         if self.load.has_clients()
-            && self.crashes == 0
+            && !self.may_home_lack_instance(call.app)
             && call.kind == CallKind::Heartbeat
             && provider.is_wanted()
             && matches!(result, Ok(Reply::Lease(LeaseReply::Unknown)))
@@ -144,6 +143,25 @@ impl ClusterWorld {
                 "a living lease is called unknown: {provider:?} in {call:?}"
             ));
         }
+    }
+
+    /// Whether a node hangs, or was lost or has returned since a Nacos 1.x client last registered. Its heartbeats do not
+    /// repeat the instance, so a home that is new or may have missed a change can only ask for it.
+    fn may_home_lack_instance(&self, app: usize) -> bool {
+        let joins = self
+            .processes
+            .iter()
+            .flatten()
+            .map(|it| it.ready_since.unwrap_or(self.now.monotonic));
+        let changed_at = joins.fold(self.exited_at, Instant::max);
+        let is_one_frozen = self
+            .processes
+            .iter()
+            .flatten()
+            .any(|it| it.frozen.contains(&self.now.monotonic));
+        let is_outdated =
+            self.crashes > 0 && self.fleet.apps[app].http.written_at < changed_at + SETTLE_TIME;
+        SDKS[app] == Sdk::Java1 && (is_outdated || is_one_frozen)
     }
 
     fn is_spared_by_drill(&self, node: usize) -> bool {
@@ -407,6 +425,7 @@ impl ClusterWorld {
         if quiet_for <= GRACE_TIME || self.awaits_python_redo(app, quiet_for, SETTLE_TIME + lag) {
             let may_be_missing = quiet_for <= RECOVERY_TIME
                 || provider.excused_until > self.now.monotonic
+                || self.is_python_new_to_cluster(app, SETTLE_TIME + lag)
                 || SDKS[app] == Sdk::V1(90);
             return shown.is_some() || !provider.is_wanted() || may_be_missing;
         }

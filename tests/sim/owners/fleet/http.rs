@@ -33,6 +33,8 @@ pub(super) struct HttpState {
     attempted: u32,
     /// The next request is no heartbeat.
     must_write: bool,
+    /// When the last successful registration or deregistration was sent.
+    pub(super) written_at: Instant,
     pub(super) watch: Option<(Target, ConnectId)>,
 }
 
@@ -240,6 +242,7 @@ impl ClusterWorld {
         };
         if call.kind == CallKind::Write(one.provider.revision) {
             (one.http.must_write, one.provider.is_written) = (false, true);
+            one.http.written_at = call.sent_at;
             let kind = CallKind::Verify(one.provider.revision);
             if let Ok(target) = self.dial_node(call.target.node) {
                 self.call(app, kind, call.service, (target, None), Request::Poll(0));

@@ -26,16 +26,14 @@ pub(super) struct PythonState {
     /// When the SDK last had something to repeat, and when it last had nothing.
     incomplete_at: Instant,
     complete_at: Instant,
+    /// Its last complete redo went to a cluster that has been replaced, and when that was last so.
+    is_stranded: bool,
+    stranded_at: Option<Instant>,
 }
 
 impl ClusterWorld {
     pub(super) fn run_python(&mut self, app: usize) {
-        // A cluster that replaces a wiped one never had the instance, so no grace period bridges the redo.
-        let node = self.fleet.apps[app].grpc.python.node;
-        let process = node.and_then(|it| self.processes[it].as_ref());
-        if process.is_some_and(|it| it.cluster != self.meta.cluster) {
-            self.excuse(app);
-        }
+        self.note_stranded(app);
         let (now, one) = (self.now.monotonic, &mut self.fleet.apps[app]);
         if one.grpc.is_complete(one.provider.revision) {
             one.grpc.python.complete_at = now;
@@ -48,6 +46,25 @@ impl ClusterWorld {
         {
             self.excuse(app);
         }
+    }
+
+    fn note_stranded(&mut self, app: usize) {
+        let one = &mut self.fleet.apps[app];
+        let is_complete = one.grpc.is_complete(one.provider.revision);
+        let state = &mut one.grpc.python;
+        let process = state.node.and_then(|it| self.processes[it].as_ref());
+        state.is_stranded = process.is_some_and(|it| it.cluster != self.meta.cluster)
+            || state.is_stranded && !is_complete;
+        if state.is_stranded {
+            state.stranded_at = Some(self.now.monotonic);
+        }
+    }
+
+    /// Whether the SDK has come from a wiped cluster, and its next redo has yet to reach the caches. The new
+    /// cluster never had the instance, and no response makes the SDK repeat it before its timer.
+    pub(super) fn is_python_new_to_cluster(&self, app: usize, settle_time: Duration) -> bool {
+        let stranded_at = self.fleet.apps[app].grpc.python.stranded_at;
+        stranded_at.is_some_and(|at| self.now.monotonic.since(at) < settle_time)
     }
 
     /// Whether the SDK has noticed that it has no connection. Its gRPC library dials the same node
