@@ -129,7 +129,7 @@ pub fn select(
     let runtime = *SELECTED.get_or_init(|| runtime_of(fit.as_ref()));
     Ok(RuntimeSelection {
         host: match runtime {
-            RuntimeBackend::IoUring(_) => host_with(build_ring(8, 32).map(drop)),
+            RuntimeBackend::IoUring(_) => host_with(build_ring(8, 32, true).map(drop)),
             RuntimeBackend::Epoll => HostCapabilities {
                 transport: TransportKind::Plain,
                 ring_refused: None,

@@ -377,10 +377,20 @@ pub(crate) fn allowed_cpus() -> io::Result<Vec<usize>> {
 }
 
 /// Creates an io_uring with the flags that the ring transport needs. Fails on kernels before 6.1.
-pub(crate) fn build_ring(submissions: u32, completions: u32) -> io::Result<IoUring> {
-    // DEFER_TASKRUN is omitted on purpose: with it, a thread that sleeps outside the ring is woken only
-    // after an RCU grace period, 5 ms later.
-    IoUring::builder()
+///
+/// If its thread sleeps in the ring, the kernel receives only when that thread asks for completions. A saturated
+/// core then pays for one receive per socket and turn, not for one per packet. A thread that sleeps outside such
+/// a ring would be woken only after an RCU grace period, 5 ms later.
+pub(crate) fn build_ring(
+    submissions: u32,
+    completions: u32,
+    sleeps_in_ring: bool,
+) -> io::Result<IoUring> {
+    let mut builder = IoUring::builder();
+    if sleeps_in_ring {
+        builder.setup_defer_taskrun();
+    }
+    builder
         .setup_single_issuer()
         .setup_coop_taskrun()
         .setup_taskrun_flag()

@@ -396,8 +396,8 @@ impl SocketTransport for NetRing {
 
     fn close_listeners(&mut self) {
         self.accept(false);
-        // The pending accept holds the socket until its cancel is submitted.
-        self.queues.lane.enter();
+        // The pending accept holds the socket until its cancel has completed.
+        self.queues.lane.enter_until_posted();
         for listening in &mut self.listeners {
             listening.socket = None;
         }

@@ -18,6 +18,8 @@ use crate::sys::build_ring;
 
 /// The bits of user data that a lane may use.
 const USER_BITS: u32 = 59;
+/// Newer kernels finish only 20 ready operations in a call. After a call that posts fewer than this, none was left.
+const POSTED_BY_FULL_CALL_MIN: usize = 10;
 
 /// The result of an operation, or one result of a multishot operation.
 pub(crate) struct Completion {
@@ -113,7 +115,8 @@ impl Lane {
                 .setup_cqsize(sizes.completions)
                 .build(sizes.submissions)
         };
-        let mut ring = build_ring(sizes.submissions, sizes.completions).or_else(plain)?;
+        let mut ring =
+            build_ring(sizes.submissions, sizes.completions, eventfd.is_none()).or_else(plain)?;
         if let Some(eventfd) = eventfd {
             ring.submitter().register_eventfd(eventfd.as_raw_fd())?;
             ring.completion().disable_eventfd();
@@ -189,6 +192,22 @@ impl Lane {
         if has_work {
             self.call(0);
         }
+    }
+
+    /// Repeats [`Self::enter`] until the kernel has posted all that was ready, or its completion queue is full.
+    pub(crate) fn enter_until_posted(&mut self) {
+        self.enter();
+        while self.ring.borrow_mut().has_unposted() {
+            let before = self.posted_count();
+            self.call(0);
+            if self.posted_count() < before + POSTED_BY_FULL_CALL_MIN {
+                break;
+            }
+        }
+    }
+
+    fn posted_count(&self) -> usize {
+        self.ring.borrow_mut().ring.completion().len()
     }
 
     /// Like [`Self::enter`], if any lane has entries.

@@ -75,7 +75,7 @@ impl RingQueues {
 
     /// Collects the completions.
     pub(super) fn poll(&mut self, now: Instant) {
-        self.lane.enter();
+        self.lane.enter_until_posted();
         self.lane.take(&mut self.completions, usize::MAX);
         self.left_in_turn = limits::COMPLETIONS_PER_TURN_MAX;
         if self.rounds.on_poll(now) {
