@@ -40,7 +40,7 @@ impl ConfigCopier {
             self.has_started = true;
         }
         let is_first = !self.has_listed;
-        if self.lister.is_due() {
+        if self.lister.is_due(&job.source.namespaces()?.ids) {
             self.list(job)?;
         }
         self.schedule.start_reviews(Instant::now());

@@ -61,7 +61,7 @@ fn try_token(job: &ImportJob<'_>, token: &str) -> Fallible<Option<String>> {
             return Ok(None);
         }
     }
-    let why = "the tokens of Nacos cannot be checked while the access key anonymous may subscribe to every service";
+    let why = "the tokens of Nacos cannot be checked while the access key anonymous, or the client certificate of this command, may subscribe to every service";
     Ok(Some(why.to_owned()))
 }
 

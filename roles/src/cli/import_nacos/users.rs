@@ -1,6 +1,6 @@
 //! Copies the users of Nacos as access keys, with their password hashes and the permissions of their roles.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use rollcall_core::auth::AdminRole;
@@ -25,6 +25,8 @@ pub(super) struct UserCopier {
     done_at: Option<Instant>,
     /// The last accepted request for each user. Repeating it would only fill the audit log.
     sent: BTreeMap<String, Value>,
+    /// The users whose key was removed in Rollcall.
+    removed: BTreeSet<String>,
 }
 
 impl UserCopier {
@@ -79,18 +81,27 @@ impl UserCopier {
             job.args.anyway, job.args.dry_run
         );
         self.sent.retain(|name, sent| users.get(name) == Some(sent));
+        for name in std::mem::take(&mut self.removed) {
+            if !users.contains_key(&name) {
+                job.tally.forget(User, &name);
+            }
+        }
         for (name, user) in &users {
             if !keys.contains_key(&**name) && job.mark(User, name).is_some() {
                 job.tally.record(User, name, CopyOutcome::Kept);
-            } else if !self.sent.contains_key(name) {
+                self.removed.insert(name.clone());
+                self.sent.remove(name);
+            } else if !self.sent.contains_key(name) || !keys.contains_key(&**name) {
                 let result = job.target.post(&path, user).map(|data| {
                     self.sent.insert(name.clone(), user.clone());
-                    job.set_mark(User, name, mark);
-                    match text(&data["outcome"]) {
+                    let outcome = match text(&data["outcome"]) {
                         "created" | "updated" => CopyOutcome::Copied,
                         "unchanged" => CopyOutcome::Unchanged,
-                        _ => CopyOutcome::conflict(),
-                    }
+                        // Without a mark, the user is imported once the other key is removed.
+                        _ => return CopyOutcome::conflict(),
+                    };
+                    job.set_mark(User, name, mark);
+                    outcome
                 });
                 job.tally.record(User, name, CopyOutcome::of(result)?);
             }

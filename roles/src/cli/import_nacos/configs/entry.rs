@@ -111,12 +111,18 @@ impl EntryName {
             let why = "an encryption plugin of Nacos returns it only decrypted; publish it in Rollcall with a client that has the plugin";
             return Err(StatusError::Refused(why.to_owned()));
         }
-        // A failure here must not hold up the entry. Its next review asks again.
-        if let Ok(beta) = job.source.get(NacosRoute::Beta, &pairs) {
-            let why = beta
-                .is_object()
-                .then_some("beta releases are not supported");
-            job.tally.set_problem(Config, &beta_label, why);
+        match job.source.find(NacosRoute::Beta, &pairs) {
+            Ok(beta) => {
+                let why = beta
+                    .filter(Value::is_object)
+                    .map(|_| "beta releases are not supported");
+                job.tally.set_problem(Config, &beta_label, why);
+            }
+            // The next review asks again.
+            Err(_) if job.args.follow => {}
+            Err(error) => job
+                .tally
+                .record(Config, &beta_label, CopyOutcome::of(Err(error))?),
         }
         let record = json!({
             "namespace": self.namespace, "group": self.group, "dataId": self.data_id, "content": content,

@@ -31,12 +31,15 @@ struct TenantList {
 #[derive(Default)]
 pub(super) struct EntryLister {
     tenants: BTreeMap<String, TenantList>,
+    /// The tenants of the last read, including those that failed.
+    tried: BTreeSet<String>,
     due_at: Option<Instant>,
 }
 
 impl EntryLister {
-    pub(super) fn is_due(&self) -> bool {
-        self.due_at.is_none_or(|at| at <= Instant::now())
+    /// A new namespace is listed at once.
+    pub(super) fn is_due(&self, namespaces: &BTreeSet<String>) -> bool {
+        self.due_at.is_none_or(|at| at <= Instant::now()) || !namespaces.is_subset(&self.tried)
     }
 
     /// Has the next round read the list of a tenant in full.
@@ -78,6 +81,7 @@ impl EntryLister {
                 }
             }
         }
+        self.tried = BTreeSet::from_iter(tenants);
         self.due_at = Some(started + REQUEST_INTERVAL * requests);
         Ok(EntryListing {
             entries: self.merge(job),
