@@ -75,9 +75,9 @@ pub(super) struct ClientLoad {
     open: BTreeMap<u32, LoadAttempt>,
     retries: VecDeque<LoadAttempt>,
     last_request: u32,
-    /// Whether a change gets no further try once a later request for its instance has succeeded. The SOFARegistry
-    /// SDK sends none, because it keeps one task for each registration.
-    pub(super) skips_confirmed: bool,
+    /// Whether a change is retried although a newer one has followed. The SOFARegistry SDK never does that,
+    /// because it keeps one task for each registration.
+    pub(super) retries_superseded: bool,
     pub(super) tally: LoadTally,
 }
 
@@ -91,7 +91,7 @@ impl ClientLoad {
             open: BTreeMap::new(),
             retries: VecDeque::new(),
             last_request: 0,
-            skips_confirmed: false,
+            retries_superseded: true,
             tally: LoadTally::default(),
         }
     }
@@ -139,11 +139,8 @@ impl ClientLoad {
     }
 
     fn retry(&mut self, now: Instant, request_id: u32, failed: LoadAttempt) {
-        let instance = &self.instances[failed.instance];
-        if self.skips_confirmed && instance.last_acknowledged > request_id {
-            return;
-        }
-        if failed.number < TRIES || instance.last_sent == request_id {
+        let is_latest = self.instances[failed.instance].last_sent == request_id;
+        if is_latest || self.retries_superseded && failed.number < TRIES {
             self.retries.push_back(LoadAttempt {
                 number: failed.number + 1,
                 due_at: now + RETRY_PAUSE,

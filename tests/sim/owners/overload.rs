@@ -145,8 +145,8 @@ impl OverloadRun {
     }
 
     fn recover(&mut self, capacity: u64) -> Result<(), String> {
-        // The overload has more retries than the SDK sends. Those of confirmed changes must not outlast it.
-        self.world.load.skips_confirmed = true;
+        // Retries that the SDK would not send are part of the offered load, and end with the overload.
+        self.world.load.retries_superseded = false;
         let half = OfferedLoad::PerSecond(capacity / 2);
         self.offer(half, RECOVERY_SECONDS)?;
         let recovered = self.offer(half, SAMPLE_SECONDS)?;
