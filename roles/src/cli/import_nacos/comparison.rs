@@ -19,6 +19,8 @@ use super::catalog::label;
 /// How long an address must be healthy on both sides to count as registered twice. Until then it may be what a switch back has
 /// left in Rollcall, which turns unhealthy after 15 seconds.
 pub(super) const BOTH_SIDES_WAIT: Duration = Duration::from_secs(20);
+/// How long lists may differ after a start. What a switch back has left in Rollcall expires in 30 seconds.
+pub(super) const SETTLING_TIME_MAX: Duration = Duration::from_secs(45);
 
 /// How an address differs between the two sides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +32,8 @@ enum ListDifference {
     OnBothSides,
     OtherAttributes,
     OnlyPlaceholder,
+    /// It is not reported, but stays in the comparison, because its client may be on its way back to Nacos.
+    Moved,
 }
 
 impl ListDifference {
@@ -41,7 +45,7 @@ impl ListDifference {
             | Self::OfflineInNacos
             | Self::OfflineInRollcall => true,
             Self::OnBothSides => age < BOTH_SIDES_WAIT,
-            Self::OtherAttributes | Self::OnlyPlaceholder => false,
+            Self::OtherAttributes | Self::OnlyPlaceholder | Self::Moved => false,
         }
     }
 
@@ -54,6 +58,7 @@ impl ListDifference {
             Self::OnBothSides => "is registered in both Nacos and Rollcall",
             Self::OtherAttributes => "has another weight or other metadata in Rollcall",
             Self::OnlyPlaceholder => "has left Nacos, and still has a placeholder",
+            Self::Moved => "has moved to Rollcall",
         }
     }
 }
@@ -114,7 +119,7 @@ impl ListComparison {
                     verdict.differences.push(line);
                     verdict.has_missing |= difference == ListDifference::Missing;
                     verdict.has_undecided |= difference == ListDifference::OnBothSides;
-                } else {
+                } else if difference != ListDifference::Moved {
                     verdict.notes.push(line);
                 }
                 let service = differing.entry(pair.service.clone()).or_default();
@@ -139,16 +144,13 @@ struct AddressSides<'a> {
 impl AddressSides<'_> {
     /// The most serious difference.
     fn difference(mut self) -> Option<ListDifference> {
-        if self.nacos.is_empty() {
-            return self
-                .registered
-                .is_empty()
-                .then_some(ListDifference::OnlyPlaceholder);
+        if self.nacos.is_empty() && self.registered.is_empty() {
+            return Some(ListDifference::OnlyPlaceholder);
         }
         // An ephemeral instance without heartbeats has stopped or moved.
         self.nacos.retain(|it| it.healthy || !it.ephemeral);
         if self.nacos.is_empty() {
-            return None;
+            return (!self.registered.is_empty()).then_some(ListDifference::Moved);
         }
         // Consumers get no placeholder for an address that a client has registered.
         let served = if self.registered.is_empty() {

@@ -46,7 +46,7 @@ pub(super) fn run(job: &ImportJob<'_>) -> Fallible {
         ("updating placeholders", &mut || {
             let catalog = latest();
             let result = keeper.round(job, catalog.as_deref());
-            reporter.round(job, keeper.progress(), catalog.is_some());
+            reporter.round(job, keeper.progress(), catalog.as_deref());
             result
         }),
         ("copying users and config entries", &mut || {

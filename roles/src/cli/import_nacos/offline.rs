@@ -234,6 +234,8 @@ fn states_in(catalog: &NacosCatalog) -> BTreeMap<ServiceAddress, bool> {
             }
         }
     }
+    // A frozen catalog only assumes that an instance is enabled, which must not lift an offline state.
+    enabled.retain(|_, is_enabled| !(catalog.is_frozen && *is_enabled));
     enabled
 }
 

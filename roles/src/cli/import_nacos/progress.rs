@@ -10,7 +10,8 @@ use rollcall_core::protocol::instance_text::InstanceAddress;
 use rollcall_core::protocol::nacos::tools::namespace_name;
 use serde_json::{Value, json};
 
-use super::catalog::label;
+use super::catalog::{NacosCatalog, label};
+use super::comparison::SETTLING_TIME_MAX;
 use super::job::ImportJob;
 use crate::cli::output::{Output, report, warn};
 
@@ -23,6 +24,8 @@ type MovingInstance = (DataInfoId, InstanceAddress);
 
 pub(super) struct ProgressReporter {
     latest: Option<MoveProgress>,
+    /// When a catalog first had all namespaces.
+    listed_at: Option<Instant>,
     /// The instances that were waiting at `named_at`.
     named: Vec<MovingInstance>,
     named_at: Instant,
@@ -34,15 +37,20 @@ impl ProgressReporter {
     pub(super) fn new() -> Self {
         Self {
             latest: None,
+            listed_at: None,
             named: Vec::new(),
             named_at: Instant::now(),
             printed: None,
         }
     }
 
-    pub(super) fn round(&mut self, job: &ImportJob<'_>, progress: MoveProgress, has_catalog: bool) {
-        // `0 placeholders` ends a move, so it must not stand for a Nacos that has not been read yet.
-        if !has_catalog && progress.waiting.is_empty() && self.latest.is_none() {
+    pub(super) fn round(
+        &mut self,
+        job: &ImportJob<'_>,
+        progress: MoveProgress,
+        catalog: Option<&NacosCatalog>,
+    ) {
+        if progress.waiting.is_empty() && self.latest.is_none() && self.is_zero_premature(catalog) {
             return;
         }
         let known = BTreeSet::from_iter(self.latest.iter().flat_map(|it| &it.lost));
@@ -74,6 +82,17 @@ impl ProgressReporter {
             self.printed = Some((Instant::now(), progress.clone()));
         }
         self.latest = Some(progress);
+    }
+
+    /// `0 placeholders` ends a move, so it must not stand for a Nacos that has not been read, or for providers that have just
+    /// gone back to it and have no placeholders yet.
+    fn is_zero_premature(&mut self, catalog: Option<&NacosCatalog>) -> bool {
+        let Some(catalog) = catalog.filter(|it| it.unread_namespaces.is_empty()) else {
+            return true;
+        };
+        let mut instances = catalog.services.values().flat_map(|it| it.instances.iter());
+        self.listed_at.get_or_insert_with(Instant::now).elapsed() < SETTLING_TIME_MAX
+            && instances.any(|it| it.ephemeral && it.healthy)
     }
 
     /// Names every instance that has not moved.

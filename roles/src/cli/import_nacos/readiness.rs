@@ -9,7 +9,7 @@ use rollcall_core::limits;
 use serde_json::json;
 
 use super::catalog::NacosCatalog;
-use super::comparison::{ListComparison, ListPair, ListVerdict};
+use super::comparison::{ListComparison, ListPair, ListVerdict, SETTLING_TIME_MAX};
 use super::job::{ImportJob, in_parallel, rows};
 use super::placeholders::read_list;
 use super::progress::{REPORT_INTERVAL, abridged};
@@ -17,12 +17,11 @@ use super::target::id_in;
 use super::{Fallible, obstacles};
 use crate::cli::output::{Output, report, warn};
 
-/// How long lists may differ before that is a warning. What a switch back has left in Rollcall expires in 30 seconds.
-const SETTLING_TIME_MAX: Duration = Duration::from_secs(45);
-
 #[derive(Default)]
 pub(super) struct SwitchReadiness {
     comparison: ListComparison,
+    /// The `read_at` of the last catalog. Each is compared once, so that a Nacos that hangs gets no verdict.
+    catalog_at: Option<Instant>,
     /// When the comparison had its first verdict.
     started_at: Option<Instant>,
     reported_at: Option<Instant>,
@@ -36,10 +35,12 @@ pub(super) struct SwitchReadiness {
 impl SwitchReadiness {
     pub(super) fn round(&mut self, job: &ImportJob<'_>, catalog: &NacosCatalog) -> Fallible {
         let is_recent = |at: Instant| at.elapsed() < limits::IMPORT_REVIEW_INTERVAL;
-        if self.is_safe || self.warned_at.is_some_and(is_recent) {
+        let is_known = self.catalog_at == Some(catalog.read_at);
+        if self.is_safe || is_known || self.warned_at.is_some_and(is_recent) {
             return Ok(());
         }
         let verdict = compare_lists(job, catalog, &mut self.comparison)?;
+        self.catalog_at = Some(catalog.read_at);
         let waited = self.started_at.get_or_insert_with(Instant::now).elapsed();
         if is_worth_waiting(&verdict, waited, !job.tally.problems().is_empty()) {
             self.report_waiting(&verdict.differences);

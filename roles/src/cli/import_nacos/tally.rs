@@ -146,6 +146,13 @@ impl ImportTally {
         locked(&self.outcomes).contains_key(&(kind, name.to_owned()))
     }
 
+    /// Whether anything was written or deleted, or would be without the dry run.
+    pub(super) fn has_copies(&self) -> bool {
+        locked(&self.outcomes)
+            .values()
+            .any(|it| matches!(it, CopyOutcome::Copied | CopyOutcome::Deleted))
+    }
+
     /// Adds Rollcall's report on the dry run of one entry. Entries that fit one by one may not fit together.
     pub(super) fn plan_config(&self, report: &Value) {
         const NAME: &str = "beyond the limits";

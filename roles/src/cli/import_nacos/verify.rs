@@ -65,6 +65,9 @@ pub(super) fn run(job: &ImportJob<'_>) -> Result<(), Error> {
     };
     let hint = match verdict.has_missing {
         true => "; Rollcall lists the live instances only while the command runs with --follow",
+        false if job.tally.has_copies() => {
+            "; run the import again, or restart --follow, to copy everything at once"
+        }
         false => "",
     };
     Err(StatusError::Explained(vec![format!("not safe to switch: {count}{hint}")]).into())

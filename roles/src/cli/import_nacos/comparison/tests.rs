@@ -53,7 +53,7 @@ fn an_address_is_compared_by_what_consumers_get() {
         (Some(host(80)), vec![], Some(Missing)),
         (Some(host(80)), hidden, Some(Missing)),
         (Some(unhealthy()), vec![], None),
-        (Some(unhealthy()), vec![registered(offline())], None),
+        (Some(unhealthy()), vec![registered(offline())], Some(Moved)),
         (Some(persistent()), vec![], Some(MissingPersistent)),
         (Some(persistent()), vec![registered(persistent())], None),
         (
@@ -77,7 +77,7 @@ fn an_address_is_compared_by_what_consumers_get() {
             Some(OtherAttributes),
         ),
         (None, vec![placeholder(host(80))], Some(OnlyPlaceholder)),
-        (None, vec![registered(host(80))], None),
+        (None, vec![registered(host(80))], Some(Moved)),
     ] {
         let found = compare(nacos.as_slice(), &rollcall).pop().map(|it| it.1);
         assert_eq!(found, expected, "{nacos:?} and {rollcall:?}");
@@ -87,6 +87,8 @@ fn an_address_is_compared_by_what_consumers_get() {
 #[test]
 fn a_registration_left_by_a_switch_back_blocks_until_a_placeholder_replaces_it() {
     let (mut comparison, start) = (ListComparison::default(), Instant::now());
+    let before = round(&mut comparison, start, &[], &[registered(host(80))]);
+    assert_eq!(before, ListVerdict::default());
     for (seconds, rollcall, differences) in [
         (0, Some(registered(host(80))), 1),
         (15, Some(registered(changed(|it| it.healthy = false))), 1),
