@@ -13,13 +13,12 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use crate::program::{binary, signal, wait};
-use crate::{Network, eventually, http};
+use crate::{Network, WAIT_TIMEOUT, eventually, http};
 
 /// The page with the command that starts a node.
 pub const README: &str = include_str!("../../README.md");
 /// The session HTTP port of that node.
 pub const NODE: &str = "127.0.0.1:9603";
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Commands that run until the reader presses Ctrl-C.
 const LONG_RUNNING: [&str; 9] = [
@@ -213,7 +212,7 @@ impl Reader {
     /// Runs a step until it prints what the page shows. A short command is repeated, because no reader types as fast as this test.
     pub fn follow(&mut self, step: &Step) {
         let (script, expected) = (step.script, step.expected());
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         let lasting = step.is_long_running().then(|| {
             let (process, output) = self.spawn(step);
             self.running.push(process);
@@ -224,7 +223,7 @@ impl Reader {
                 Some(output) => (output.clone(), None),
                 None => {
                     let (mut process, output) = self.spawn(step);
-                    (output, Some(wait(&mut process, TIMEOUT)))
+                    (output, Some(wait(&mut process, WAIT_TIMEOUT)))
                 }
             };
             let printed = fs::read_to_string(output).expect("the output is text");
@@ -255,7 +254,7 @@ impl Drop for Reader {
     fn drop(&mut self) {
         for mut process in self.running.drain(..).rev() {
             signal(process.id(), "TERM");
-            wait(&mut process, TIMEOUT);
+            wait(&mut process, WAIT_TIMEOUT);
         }
     }
 }
