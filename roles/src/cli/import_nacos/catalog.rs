@@ -401,7 +401,7 @@ mod tests {
                 reader
                     .services
                     .get_mut(id)
-                    .unwrap()
+                    .expect("a tracked service")
                     .on_details(now, Ok(details));
             }
             due

@@ -288,7 +288,7 @@ mod tests {
             "10.0.0.2:80",
             "10.0.0.3:80",
         ]
-        .map(|it| Instance::parse(it).unwrap());
+        .map(|it| Instance::parse(it).expect("a valid sample"));
         for (is_complete, expected) in [
             (true, vec![&stays, &starts]),
             (false, vec![&stays, &stops, &starts]),
@@ -307,7 +307,7 @@ mod tests {
         let instance = json!({"ip": "10.0.0.1", "port": 80, "cluster": "east"});
         let listed = json!([{"namespace": "prod", "group": "G", "serviceName": "db", "registeredInstance": instance}]);
         for (id, is_ephemeral) in [("10.0.0.1:80#false", false), ("17_10.0.0.1_5000", true)] {
-            let (_, instance) = published_in(id, &listed).unwrap().remove(0);
+            let (_, instance) = published_in(id, &listed).expect("a valid sample").remove(0);
             assert_eq!(
                 (&*instance.cluster, instance.ephemeral),
                 ("east", is_ephemeral)

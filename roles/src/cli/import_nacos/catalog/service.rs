@@ -317,7 +317,9 @@ mod tests {
         let hosts = ports
             .iter()
             .map(|it| json!({"ip": "10.0.0.1", "port": it, "valid": is_valid}));
-        service.on_overview(overview(json!({"east": {"hosts": Vec::from_iter(hosts)}})).unwrap());
+        service.on_overview(
+            overview(json!({"east": {"hosts": Vec::from_iter(hosts)}})).expect("a valid sample"),
+        );
     }
 
     #[test]
