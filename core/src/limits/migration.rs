@@ -29,7 +29,7 @@ pub const PLACEHOLDER_RENEWAL_MAX: Duration = Duration::from_secs(20);
 /// Maximum number of placeholder requests between two reviews of the lists.
 pub const PLACEHOLDER_REQUESTS_PER_ROUND: usize = 5_000;
 /// Maximum part of a grace period that is set aside for noticing that an instance is gone, and for ending its placeholder.
-pub const PLACEHOLDER_MARGIN_MAX: Duration = Duration::from_secs(6);
+pub const PLACEHOLDER_MARGIN_MAX: Duration = Duration::from_secs(12);
 /// How long after a heartbeat timeout Nacos may still list an instance as healthy.
 pub const IMPORT_HEALTH_DELAY: Duration = Duration::from_secs(5);
 /// Maximum number of lost instances that the command names. Beyond it, the oldest are forgotten.

@@ -43,8 +43,8 @@ fn round(mirror: &mut Mirror, seconds: u64, texts: &[&str]) -> Vec<(u64, bool)> 
 #[test]
 fn an_instance_that_leaves_nacos_or_turns_unhealthy_stays_for_the_grace_period() {
     for (later, end, last) in [
-        (&[][..], 55, (1, true)),
-        (&[UNHEALTHY][..], 35, (80, false)),
+        (&[][..], 49, (1, true)),
+        (&[UNHEALTHY][..], 29, (80, false)),
     ] {
         let mut mirror = Mirror::new(GRACE);
         assert_eq!(round(&mut mirror, 0, &[HOST]), [(80, true)]);
@@ -100,7 +100,7 @@ fn placeholders_are_renewed_for_as_long_as_their_list_is_unread() {
     mirror.on_partial_nacos(at(1), &BTreeMap::new(), |_| false);
 
     assert_eq!(round(&mut mirror, 1_000, &[]), [(80, true)]);
-    assert_eq!(round(&mut mirror, 1_054, &[]), [(1, true)]);
+    assert_eq!(round(&mut mirror, 1_048, &[]), [(1, true)]);
 }
 
 #[test]
