@@ -6,6 +6,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Instant;
 
 use rollcall_core::limits;
 
@@ -15,7 +16,7 @@ use super::configs::ConfigCopier;
 use super::job::{ImportJob, locked};
 use super::offline::OfflineCopier;
 use super::placeholders::PlaceholderKeeper;
-use super::progress::ProgressReporter;
+use super::progress::{ProgressReporter, REPORT_INTERVAL};
 use super::readiness::SwitchReadiness;
 use super::users::UserCopier;
 use super::values::ValueCopier;
@@ -44,10 +45,7 @@ pub(super) fn run(job: &ImportJob<'_>) -> Fallible {
             Ok(true)
         }),
         ("updating placeholders", &mut || {
-            let catalog = latest();
-            let result = keeper.round(job, catalog.as_deref());
-            reporter.round(job, keeper.progress(), catalog.as_deref());
-            result
+            update_placeholders(job, &mut keeper, &mut reporter, &shared)
         }),
         ("copying users and config entries", &mut || {
             // The first catalog can reveal further namespaces.
@@ -72,6 +70,26 @@ pub(super) fn run(job: &ImportJob<'_>) -> Fallible {
         );
     }
     Ok(())
+}
+
+/// Repeats the keeper's round without a pause while it has a backlog, each time with the latest catalog.
+fn update_placeholders(
+    job: &ImportJob<'_>,
+    keeper: &mut PlaceholderKeeper,
+    reporter: &mut ProgressReporter,
+    catalog: &Mutex<Option<Arc<NacosCatalog>>>,
+) -> Fallible<bool> {
+    let started = Instant::now();
+    loop {
+        let latest = locked(catalog).clone();
+        let result = keeper.round(job, latest.as_deref());
+        // A backlog that never ends must not hold up the reports.
+        let is_overdue = started.elapsed() >= REPORT_INTERVAL;
+        if result.is_err() || !keeper.has_backlog() || is_overdue || job.is_stopping() {
+            reporter.round(job, keeper.progress(), latest.as_deref());
+            return result;
+        }
+    }
 }
 
 fn read_when_due(job: &ImportJob<'_>, reader: &mut CatalogReader) -> Fallible<Arc<NacosCatalog>> {

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use rollcall_base::runtime::exit::Exit;
 use rollcall_core::limits;
@@ -129,13 +130,25 @@ pub(super) fn in_parallel<T: Sync, R: Send>(
     items: &[T],
     work: impl Fn(&T) -> Fallible<R> + Sync,
 ) -> Vec<(&T, Fallible<R>)> {
+    in_parallel_for(Duration::MAX, items, work)
+}
+
+/// Like [`in_parallel`], but no further item starts after `time_max`. The results are those of the first items, in any order.
+pub(super) fn in_parallel_for<T: Sync, R: Send>(
+    time_max: Duration,
+    items: &[T],
+    work: impl Fn(&T) -> Fallible<R> + Sync,
+) -> Vec<(&T, Fallible<R>)> {
+    let started = Instant::now();
     let (next, results) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     thread::scope(|scope| {
         for _ in 0..items.len().min(limits::IMPORT_REQUESTS_MAX) {
             scope.spawn(|| {
                 while let Some(item) = items.get(next.fetch_add(1, Ordering::SeqCst)) {
                     let result = work(item);
-                    if result.as_ref().is_err_and(StatusError::is_transient) {
+                    if result.as_ref().is_err_and(StatusError::is_transient)
+                        || started.elapsed() >= time_max
+                    {
                         next.store(items.len(), Ordering::SeqCst);
                     }
                     locked(&results).push((item, result));
@@ -156,4 +169,20 @@ pub(super) fn rows(value: &Value) -> Fallible<&Vec<Value>> {
     value
         .as_array()
         .ok_or_else(|| StatusError::Refused("unexpected response: a list is missing".to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn work_without_time_finishes_the_first_items_and_leaves_the_rest() {
+        let items = Vec::from_iter(0..1_000);
+        let results = in_parallel_for(Duration::ZERO, &items, |_| Ok(()));
+        let mut done = Vec::from_iter(results.iter().map(|(item, _)| **item));
+        done.sort_unstable();
+        assert!((1..=limits::IMPORT_REQUESTS_MAX).contains(&done.len()));
+        assert_eq!(done, items[..done.len()]);
+        assert_eq!(in_parallel(&items, |_| Ok(())).len(), items.len());
+    }
 }

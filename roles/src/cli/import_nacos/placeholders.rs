@@ -1,4 +1,7 @@
 //! Keeps the placeholders in Rollcall: reads its lists, asks the mirror, and sends the leases.
+//!
+//! Thousands of renewals fall due together, and a switch changes every list. Each round does only a part of such work, so that
+//! a provider that starts or stops meanwhile does not wait for all of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +18,7 @@ use serde_json::Value;
 
 use super::Fallible;
 use super::catalog::{NacosCatalog, label};
-use super::job::{ImportJob, in_parallel, rows, text};
+use super::job::{ImportJob, in_parallel_for, rows, text};
 use super::tally::ItemKind;
 use super::target::{id_in, query, service_query};
 use crate::cli::admin_commands::escaped;
@@ -23,6 +26,10 @@ use crate::cli::output::{report, warn};
 
 /// The least age of the catalog that causes a warning.
 const SLOW_AGE_MIN: Duration = Duration::from_secs(5);
+/// For how long a round starts reads of changed lists.
+const READ_TIME_MAX: Duration = Duration::from_millis(500);
+/// For how long it starts leases. This is longer, because each list can end placeholders.
+const SEND_TIME_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct PlaceholderKeeper {
     mirror: Mirror,
@@ -34,6 +41,10 @@ pub(super) struct PlaceholderKeeper {
     is_credential_refused: AtomicBool,
     /// The version of each list that the mirror has seen.
     versions: BTreeMap<DataInfoId, String>,
+    /// The changed lists that are still to be read, each with its version unless it is gone.
+    unread: Vec<(DataInfoId, Option<String>)>,
+    /// Since when every round has left leases unsent.
+    behind_since: Option<Instant>,
     /// The time of each removal in the history that the mirror has seen.
     removals: BTreeMap<(DataInfoId, String), Value>,
     started_at: Instant,
@@ -51,6 +62,8 @@ impl PlaceholderKeeper {
             credential_at: Instant::now(),
             is_credential_refused: AtomicBool::new(false),
             versions: BTreeMap::new(),
+            unread: Vec::new(),
+            behind_since: None,
             removals: BTreeMap::new(),
             started_at: Instant::now(),
             catalog_at: None,
@@ -68,6 +81,11 @@ impl PlaceholderKeeper {
         self.mirror.progress()
     }
 
+    /// Whether the last round has left work for the next.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.behind_since.is_some() || !self.unread.is_empty()
+    }
+
     /// Returns whether all instances of Nacos were sent.
     pub(super) fn round(
         &mut self,
@@ -80,24 +98,26 @@ impl PlaceholderKeeper {
             // The address of Nacos was switched, so its clients are on their way.
             self.mirror.on_nacos(Clock::monotonic(), &BTreeMap::new());
         } else if let Some(catalog) = catalog {
-            self.on_catalog(catalog);
+            self.on_catalog(job, catalog);
             self.report_age(job, catalog.read_at.elapsed());
         } else {
             self.report_age(job, self.started_at.elapsed());
         }
         let due = self.mirror.due(Clock::monotonic());
         let batch = &due[..due.len().min(limits::PLACEHOLDER_REQUESTS_PER_ROUND)];
-        let started = Instant::now();
-        self.send_all(job, batch).and(read)?;
+        let mut started = self.behind_since.take().unwrap_or_else(Instant::now);
+        let has_sent_all = self.send_first(job, batch)? == due.len();
         if started.elapsed() > job.args.grace / 2 {
+            started = Instant::now();
             warn(
                 "renewing the placeholders takes over half of the grace period; use a longer --grace",
             );
         }
-        Ok(catalog.is_some() && batch.len() == due.len())
+        self.behind_since = (!has_sent_all).then_some(started);
+        read.map(|()| catalog.is_some() && has_sent_all)
     }
 
-    fn on_catalog(&mut self, catalog: &NacosCatalog) {
+    fn on_catalog(&mut self, job: &ImportJob<'_>, catalog: &NacosCatalog) {
         if self.catalog_at.replace(catalog.read_at) == Some(catalog.read_at) {
             return;
         }
@@ -105,8 +125,10 @@ impl PlaceholderKeeper {
             .services
             .iter()
             .map(|(id, it)| (id, &it.instances[..]));
+        // The time since Nacos sent the lists is part of the grace period, but must leave the clients time to move.
+        let listed_at = Clock::monotonic() - catalog.read_at.elapsed().min(job.args.grace / 10);
         self.mirror
-            .on_partial_nacos(Clock::monotonic(), &lists.collect(), |id| {
+            .on_partial_nacos(listed_at, &lists.collect(), |id| {
                 catalog.has_namespace_of(id)
             });
     }
@@ -130,7 +152,8 @@ impl PlaceholderKeeper {
         }
     }
 
-    fn send_all(&mut self, job: &ImportJob<'_>, leases: &[PlaceholderLease]) -> Fallible {
+    /// Sends as many leases as a round has time for, and returns their number.
+    fn send_first(&mut self, job: &ImportJob<'_>, leases: &[PlaceholderLease]) -> Fallible<usize> {
         // The key may have been removed or replaced. A new one needs time to reach all nodes.
         if std::mem::take(self.is_credential_refused.get_mut())
             && self.credential_at.elapsed() >= limits::IMPORT_SHORT_TIMEOUT
@@ -154,8 +177,10 @@ impl PlaceholderKeeper {
                 "the placeholders belong to the access key {KEY}; remove it after the migration"
             ));
         }
-        let (now, mut result) = (Clock::monotonic(), Ok(()));
-        for (lease, sent) in in_parallel(leases, |it| self.send(job, it)) {
+        let now = Clock::monotonic();
+        let results = in_parallel_for(SEND_TIME_MAX, leases, |it| self.send(job, it));
+        let mut result = Ok(results.len());
+        for (lease, sent) in results {
             match sent {
                 Ok(Err(error)) | Err(error) if error.is_transient() => result = Err(error),
                 sent => {
@@ -210,8 +235,7 @@ impl PlaceholderKeeper {
         }
     }
 
-    /// Shows the mirror the lists that have changed.
-    fn read_lists(&mut self, job: &ImportJob<'_>, adopts: bool) -> Fallible {
+    fn find_changed_lists(&mut self, job: &ImportJob<'_>) -> Fallible {
         let listing = job.target.get("/api/services?sort=name")?;
         let services = rows(&listing["services"])?.iter();
         let current: BTreeMap<_, _> = services
@@ -221,13 +245,26 @@ impl PlaceholderKeeper {
             .keys()
             .chain(self.versions.keys())
             .filter(|id| current.get(id) != self.versions.get(id));
-        let changed = Vec::from_iter(BTreeSet::from_iter(changed.cloned()));
+        self.unread = BTreeSet::from_iter(changed)
+            .into_iter()
+            .map(|id| (id.clone(), current.get(id).cloned()))
+            .collect();
+        Ok(())
+    }
+
+    /// Shows the mirror the next lists that have changed, or all lists if it `adopts` their placeholders.
+    fn read_lists(&mut self, job: &ImportJob<'_>, adopts: bool) -> Fallible {
+        if self.unread.is_empty() {
+            self.find_changed_lists(job)?;
+        }
         // A node writes its history with a delay, so a removal can appear after the change of its list.
         if adopts || self.has_placeholders() {
             self.read_removals(job, if adopts { "60s" } else { "10s" });
         }
-        let mut result = Ok(());
-        for (id, listed) in in_parallel(&changed, |id| read_list(job, id)) {
+        let time_max = if adopts { Duration::MAX } else { READ_TIME_MAX };
+        let results = in_parallel_for(time_max, &self.unread, |(id, _)| read_list(job, id));
+        let (count, mut result) = (results.len(), Ok(()));
+        for ((id, version), listed) in results {
             let Ok(listed) = listed.map_err(|error| result = Err(error)) else {
                 continue;
             };
@@ -240,11 +277,13 @@ impl PlaceholderKeeper {
                     label(id)
                 ));
             }
-            match current.get(id) {
+            match version {
                 Some(version) => self.versions.insert(id.clone(), version.clone()),
                 None => self.versions.remove(id),
             };
         }
+        // A list that failed keeps its old version, so it is found again.
+        self.unread.drain(..count);
         result
     }
 
