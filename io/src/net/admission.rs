@@ -56,7 +56,7 @@ impl LimitKey {
     fn remedy(&self) -> &'static str {
         match self {
             Self::Address(_) => {
-                "; raise [session] connections_per_ip_max or connections_max_of, or add a load balancer at this address to [access] trusted_proxies"
+                "; raise [session] connections_per_ip_max or connection_limits, or add a load balancer at this address to [access] trusted_proxies"
             }
             Self::App(_) => "",
             Self::Connectionless(_) => {
