@@ -92,7 +92,7 @@ impl FileSteps for FileRing {
 
     fn poll(&mut self) -> Option<StepResult> {
         self.in_flight.as_ref()?;
-        self.lane.enter();
+        self.lane.enter_until_posted();
         self.lane.take(&mut self.completions, 1);
         let result = self.completions.pop_front()?.result;
         let error = || io::Error::from_raw_os_error(-result);

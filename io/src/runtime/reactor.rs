@@ -133,7 +133,7 @@ impl Reactor {
             .is_some_and(|(&(at, _), _)| at <= now);
         if has_timer {
             // After a stall, input that has arrived must be seen before its timeout.
-            self.lane.enter();
+            self.lane.enter_until_posted();
         }
         self.lane.take(&mut self.completions, usize::MAX);
         let mut has_woken = has_timer || !self.completions.is_empty();
@@ -205,7 +205,7 @@ impl Reactor {
             opcode::AsyncCancel::new(self.lane.target(key as u64)).build(),
             CANCEL,
         );
-        self.lane.enter();
+        self.lane.enter_until_posted();
     }
 
     #[expect(unsafe_code, reason = "the kernel reads the duration of a timeout")]

@@ -18,7 +18,7 @@ use crate::sys::build_ring;
 
 /// The bits of user data that a lane may use.
 const USER_BITS: u32 = 59;
-/// Newer kernels finish only 20 ready operations in a call. After a call that posts fewer than this, none was left.
+/// Newer kernels finish only 20 ready operations in a call. After a call that posts fewer than this, the rest is new.
 const POSTED_BY_FULL_CALL_MIN: usize = 10;
 
 /// The result of an operation, or one result of a multishot operation.
@@ -210,14 +210,13 @@ impl Lane {
         self.ring.borrow_mut().ring.completion().len()
     }
 
-    /// Like [`Self::enter`], if any lane has entries.
+    /// Like [`Self::enter_until_posted`], but submits if any lane has entries.
     pub(super) fn enter_for_all(&mut self) {
         let has_entries = !self.ring.borrow_mut().ring.submission().is_empty();
         if has_entries {
-            self.call(0)
-        } else {
-            self.enter()
+            self.call(0);
         }
+        self.enter_until_posted();
     }
 
     /// Submits all entries, and sleeps until any lane has a completion. May return spuriously.

@@ -122,7 +122,7 @@ impl RingQueues {
         self.left_in_turn = usize::MAX;
         // Cancelled operations end at once, so the limit is only a safeguard.
         for _ in 0..FINISH_CALLS_MAX {
-            self.lane.enter();
+            self.lane.enter_until_posted();
             self.lane.take(&mut self.completions, usize::MAX);
             while let Some(completion) = self.next() {
                 // An accepted socket that will never be reported.
