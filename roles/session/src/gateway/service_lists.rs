@@ -12,6 +12,7 @@ use rollcall_base::runtime::messages::catalog::{
 use rollcall_base::runtime::messages::{ControlRequest, ControlResponse, GroupNames};
 use rollcall_core::gateway::{Caller, Principal, Protocol, Refusal, RefusalKind, check_service};
 use rollcall_core::limits;
+use rollcall_core::machine::Instant;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::{NameMatch, NameSearch};
 use rollcall_core::protocol::nacos::NacosService;
@@ -31,6 +32,9 @@ type WaitingList = (usize, oneshot::Sender<ScanResult>);
 
 type CatalogResult = Result<CatalogBody, ToolError>;
 
+/// Until when a request waits for memory, and where its targets go.
+type WaitingScrape = (Instant, oneshot::Sender<CatalogResult>);
+
 /// Everything in a request that its Prometheus targets depend on.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct TargetSelection {
@@ -43,7 +47,7 @@ struct TargetSelection {
 /// The requests that wait for a scan.
 pub(super) struct ServiceScans {
     by_group: SharedScans<DataInfoId, WaitingList>,
-    of_targets: SharedScans<TargetSelection, oneshot::Sender<CatalogResult>>,
+    of_targets: SharedScans<TargetSelection, WaitingScrape>,
     /// Apart from the other queries, so that tools do not hold up clients.
     of_catalog: Rc<RequestQueue>,
 }
@@ -83,7 +87,12 @@ impl Gateway {
                 is_operator: caller.is_operator,
             };
             let (sender, scanned) = oneshot::channel();
-            if self.service_scans.of_targets.join(&selection, sender)? {
+            let until = Clock::monotonic() + limits::TRANSFER_MEMORY_WAIT;
+            if self
+                .service_scans
+                .of_targets
+                .join(&selection, (until, sender))?
+            {
                 rt::spawn(Rc::clone(self).scan_targets(caller.clone(), api, selection));
             }
             return scanned.await.map_err(|_| no_response())?;
@@ -129,34 +138,32 @@ impl Gateway {
     ) {
         let scans = &self.service_scans;
         while !scans.of_targets.try_finish(&selection) {
-            let (mut waiting, until) = (
-                Vec::new(),
-                Clock::monotonic() + limits::TRANSFER_MEMORY_WAIT,
-            );
-            let targets = loop {
-                let permit = scans.of_catalog.acquire(caller.peer.ip()).await;
-                let may_retry = permit.is_ok() && Clock::monotonic() < until;
-                waiting.extend(scans.of_targets.begin(&selection));
-                let TargetSelection {
-                    namespace, name, ..
-                } = selection.clone();
-                let request =
-                    self.catalog_request(&caller, api, CatalogQuery::Targets { namespace, name });
-                let targets =
-                    catalog_result(async { self.control.exchange(permit?, request).await }.await);
-                if !(may_retry
-                    && targets
-                        .as_ref()
-                        .is_err_and(|it| it.refusal.kind == RefusalKind::Busy))
-                {
-                    break targets;
+            let permit = scans.of_catalog.acquire(caller.peer.ip()).await;
+            let had_permit = permit.is_ok();
+            let waiting = scans.of_targets.begin(&selection);
+            let TargetSelection {
+                namespace, name, ..
+            } = selection.clone();
+            let request =
+                self.catalog_request(&caller, api, CatalogQuery::Targets { namespace, name });
+            let targets =
+                catalog_result(async { self.control.exchange(permit?, request).await }.await);
+            let lacks_memory = had_permit
+                && targets
+                    .as_ref()
+                    .is_err_and(|it| it.refusal.kind == RefusalKind::Busy);
+            for (until, sender) in waiting {
+                if lacks_memory && Clock::monotonic() < until && !sender.is_canceled() {
+                    // A full queue drops the sender, which fails its request.
+                    let _ = scans.of_targets.join(&selection, (until, sender));
+                } else {
+                    // The client may have disconnected.
+                    let _ = sender.send(targets.clone());
                 }
+            }
+            if lacks_memory {
                 // The readers that hold the memory soon finish, or lose it for being slow.
                 rt::sleep(limits::CATALOG_MEMORY_RETRY_INTERVAL).await;
-            };
-            for sender in waiting {
-                // The client may have disconnected.
-                let _ = sender.send(targets.clone());
             }
         }
     }
