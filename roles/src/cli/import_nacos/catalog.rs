@@ -55,6 +55,8 @@ pub(super) struct NacosCatalog {
     pub(super) is_frozen: bool,
     /// Whether Nacos sends lists to 1.x clients, which accept them even after they have moved.
     pub(super) has_udp_pushes: bool,
+    /// Whether a restarted command is still reading the details. Persistent instances can then pass for ephemeral ones.
+    pub(super) is_preliminary: bool,
 }
 
 #[derive(Clone, Default)]
@@ -79,6 +81,8 @@ pub(super) struct CatalogReader {
     reviewed_at: Option<Instant>,
     due_at: Option<Instant>,
     has_read_all: bool,
+    /// Whether the first details are spread over several rounds, until all have been requested.
+    is_resuming: bool,
 }
 
 /// The name of a service in messages.
@@ -96,11 +100,19 @@ impl NacosCatalog {
 }
 
 impl CatalogReader {
+    /// A reader whose first lists do not wait for all details, because consumers already depend on the placeholders.
+    pub(super) fn resuming() -> Self {
+        Self {
+            is_resuming: true,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn is_due(&self) -> bool {
         self.due_at.is_none_or(|at| at <= Instant::now())
     }
 
-    /// Runs a round. The first one reads the details of every service.
+    /// Runs a round. The first one reads the details of every service, unless the reader is resuming.
     pub(super) fn read(&mut self, job: &ImportJob<'_>) -> Fallible<Arc<NacosCatalog>> {
         if !self.has_read_all {
             job.source.check()?;
@@ -144,6 +156,7 @@ impl CatalogReader {
         self.read_overviews(job, &ids)?;
         let read_at = Instant::now();
         self.read_details(job)?;
+        self.is_resuming &= self.services.values().any(TrackedService::is_urgent);
 
         let services = self.services.iter();
         let mut services = services
@@ -162,11 +175,16 @@ impl CatalogReader {
                 && self.services.values().all(TrackedService::is_complete),
             is_frozen,
             has_udp_pushes: has_udp_pushes(&self.switches, version),
+            is_preliminary: self.is_resuming,
         })
     }
 
     fn step_deadline(&self) -> Option<Instant> {
         self.has_read_all.then(|| Instant::now() + STEP_TIME_MAX)
+    }
+
+    fn details_deadline(&self) -> Option<Instant> {
+        (self.has_read_all || self.is_resuming).then(|| Instant::now() + STEP_TIME_MAX)
     }
 
     fn read_switches(&mut self, job: &ImportJob<'_>) -> Fallible {
@@ -237,7 +255,7 @@ impl CatalogReader {
     }
 
     fn read_details(&mut self, job: &ImportJob<'_>) -> Fallible {
-        let (due, deadline) = (self.due_services(Instant::now()), self.step_deadline());
+        let (due, deadline) = (self.due_services(Instant::now()), self.details_deadline());
         let mut done = 0;
         for batch in due.chunks(10 * limits::IMPORT_BATCH_ITEMS) {
             let results = in_parallel(batch, |id| {
@@ -261,7 +279,7 @@ impl CatalogReader {
                 }
             }
             done += batch.len();
-            if !self.has_read_all {
+            if deadline.is_none() {
                 job.tally.progress("services", done, due.len());
             }
         }
@@ -360,6 +378,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_restart_waits_for_all_clients_but_not_for_all_details() {
+        assert!(CatalogReader::default().details_deadline().is_none());
+        assert!(CatalogReader::resuming().details_deadline().is_some());
+        assert!(CatalogReader::resuming().step_deadline().is_none());
+    }
 
     #[test]
     fn udp_pushes_go_on_while_a_client_reaches_one_of_the_versions() {

@@ -33,7 +33,11 @@ pub(super) fn run(job: &ImportJob<'_>) -> Fallible {
         users.round(job)?;
     }
     job.stop_on_signal()?;
-    let (mut reader, mut configs) = (CatalogReader::default(), ConfigCopier::default());
+    let mut reader = match keeper.has_placeholders() {
+        true => CatalogReader::resuming(),
+        false => CatalogReader::default(),
+    };
+    let mut configs = ConfigCopier::default();
     let (mut values, mut offline) = (ValueCopier::new(job.args.grace), OfflineCopier::default());
     let mut reporter = ProgressReporter::new();
     let shared = Mutex::new(None::<Arc<NacosCatalog>>);
@@ -54,7 +58,7 @@ pub(super) fn run(job: &ImportJob<'_>) -> Fallible {
             configs.round(job).map(|()| has_catalog)
         }),
         ("copying service data", &mut || {
-            let catalog = latest();
+            let catalog = latest().filter(|it| !it.is_preliminary);
             offline.follow(job, catalog.as_deref())?;
             catalog.map_or(Ok(false), |it| values.round(job, &it).map(|()| true))
         }),
