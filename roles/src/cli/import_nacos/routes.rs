@@ -129,6 +129,8 @@ impl NacosRoute {
                 .take(200)
                 .collect()),
             300..=399 => Err("redirects are not followed; check the URL".to_owned()),
+            // The console port of Nacos 3 returns 500 for a path that it lacks.
+            _ if self == Self::State => Err("check that the URL has the clients' port, not the console's; if it does, check the log of Nacos".to_owned()),
             _ => Err("check the log of Nacos".to_owned()),
         }
     }

@@ -119,3 +119,9 @@ fn a_garbled_response_is_an_error() {
     assert!(read_v3(Users, json!({"pageItems": []})).is_err());
     assert!(read_v3(EntryNames, json!([7])).is_err());
 }
+
+#[test]
+fn the_error_for_the_console_of_nacos_3_names_the_right_port() {
+    let error = State.interpret(V1, 500, b"").unwrap_err();
+    assert!(error.contains("the clients' port"), "{error}");
+}

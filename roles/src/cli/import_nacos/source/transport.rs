@@ -54,11 +54,7 @@ impl SourceTransport {
             config = config.tls_config(tls(args.nacos_ca.as_deref())?);
         }
         let password = match &args.password_file {
-            Some(path) => Some(
-                saved_text::decode(read_file(path)?)?
-                    .trim_end_matches(['\r', '\n'])
-                    .to_owned(),
-            ),
+            Some(path) => Some(password_in(&saved_text::decode(read_file(path)?)?).to_owned()),
             None => std::env::var(PASSWORD_VARIABLE).ok(),
         };
         Ok(Self {
@@ -116,8 +112,9 @@ impl SourceTransport {
             }),
             // Some releases return 500 for a wrong name or password.
             None => Err(format!(
-                "Nacos refused the login of {:?} (HTTP {status}); check the user name and the password",
-                self.username
+                "Nacos refused the login of {:?} (HTTP {status}); check the user name and the password{}",
+                self.username,
+                password_hint(self.password.as_deref().unwrap_or_default())
             )),
         };
         *last = Some((result.clone(), Instant::now()));
@@ -189,8 +186,41 @@ impl SourceTransport {
             Ok((it.status().as_u16(), body))
         });
         read.map_err(|error| {
-            StatusError::Unavailable(format!("cannot read Nacos at {}: {error}", self.url))
+            StatusError::Unavailable(format!(
+                "cannot read Nacos at {}: {error}{}",
+                self.url,
+                url_hint(&error)
+            ))
         })
+    }
+}
+
+/// The text without the blank lines at its end. Spaces in the last line can be part of the password.
+fn password_in(text: &str) -> &str {
+    let end = text.trim_end().len();
+    let spaces = text[end..].find(['\r', '\n']);
+    spaces.map_or(text, |count| &text[..end + count])
+}
+
+/// Names a mistake that is hard to see in a password file.
+fn password_hint(password: &str) -> &'static str {
+    match password.trim() {
+        "" => ", which is empty",
+        trimmed if trimmed != password => ", which starts or ends with whitespace",
+        _ => "",
+    }
+}
+
+/// Advice for a port that speaks another protocol, such as gRPC.
+fn url_hint(error: &ureq::Error) -> &'static str {
+    match error {
+        ureq::Error::Protocol(_) => {
+            "; check that the URL has the HTTP port of Nacos, 8848 by default"
+        }
+        ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+            "; check that this port serves https, and that --nacos-ca has its certificate authority"
+        }
+        _ => "",
     }
 }
 
@@ -262,4 +292,22 @@ fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     };
     read.map(|_| bytes)
         .map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_loses_blank_lines_and_keeps_its_spaces() {
+        for (text, password, hint) in [
+            ("a b", "a b", ""),
+            ("密码\r\n  \r\n", "密码", ""),
+            ("a \n", "a ", ", which starts or ends with whitespace"),
+            ("\n", "", ", which is empty"),
+        ] {
+            assert_eq!(password_in(text), password);
+            assert_eq!(password_hint(password), hint);
+        }
+    }
 }
