@@ -30,6 +30,8 @@ const SLOW_AGE_MIN: Duration = Duration::from_secs(5);
 const READ_TIME_MAX: Duration = Duration::from_millis(500);
 /// For how long it starts leases. This is longer, because each list can end placeholders.
 const SEND_TIME_MAX: Duration = Duration::from_secs(1);
+/// The time between two searches for changed lists while leases are waiting. Each search lists all services.
+const BUSY_SEARCH_INTERVAL: Duration = Duration::from_secs(4);
 
 pub(super) struct PlaceholderKeeper {
     mirror: Mirror,
@@ -43,6 +45,8 @@ pub(super) struct PlaceholderKeeper {
     versions: BTreeMap<DataInfoId, String>,
     /// The changed lists that are still to be read, each with its version unless it is gone.
     unread: Vec<(DataInfoId, Option<String>)>,
+    /// When they were found.
+    searched_at: Instant,
     /// Since when every round has left leases unsent.
     behind_since: Option<Instant>,
     /// The time of each removal in the history that the mirror has seen.
@@ -63,6 +67,7 @@ impl PlaceholderKeeper {
             is_credential_refused: AtomicBool::new(false),
             versions: BTreeMap::new(),
             unread: Vec::new(),
+            searched_at: Instant::now(),
             behind_since: None,
             removals: BTreeMap::new(),
             started_at: Instant::now(),
@@ -255,7 +260,11 @@ impl PlaceholderKeeper {
     /// Shows the mirror the next lists that have changed, or all lists if it `adopts` their placeholders.
     fn read_lists(&mut self, job: &ImportJob<'_>, adopts: bool) -> Fallible {
         if self.unread.is_empty() {
+            if self.behind_since.is_some() && self.searched_at.elapsed() < BUSY_SEARCH_INTERVAL {
+                return Ok(());
+            }
             self.find_changed_lists(job)?;
+            self.searched_at = Instant::now();
         }
         // A node writes its history with a delay, so a removal can appear after the change of its list.
         if adopts || self.has_placeholders() {
