@@ -70,7 +70,7 @@ pub(super) fn run(job: &ImportJob<'_>) -> Fallible {
     reporter.finish(job);
     if keeper.has_placeholders() {
         warn(
-            "the remaining placeholders expire after the grace period, unless the command runs again",
+            "the remaining placeholders expire after the grace period and about a minute per thousand, unless the command runs again",
         );
     }
     Ok(())

@@ -32,6 +32,10 @@ const READ_TIME_MAX: Duration = Duration::from_millis(500);
 const SEND_TIME_MAX: Duration = Duration::from_secs(1);
 /// The time between two searches for changed lists while leases are waiting. Each search lists all services.
 const BUSY_SEARCH_INTERVAL: Duration = Duration::from_secs(4);
+/// What each thousand placeholders add to a lease.
+const RESERVE_PER_THOUSAND: Duration = Duration::from_secs(60);
+/// With the longest grace period, a lease must not exceed an hour.
+const RESERVE_MAX: Duration = Duration::from_secs(540);
 
 pub(super) struct PlaceholderKeeper {
     mirror: Mirror,
@@ -108,14 +112,15 @@ impl PlaceholderKeeper {
         } else {
             self.report_age(job, self.started_at.elapsed());
         }
-        let due = self.mirror.due(Clock::monotonic());
+        let mut due = self.mirror.due(Clock::monotonic());
+        add_reserve(&mut due, self.mirror.placeholder_count());
         let batch = &due[..due.len().min(limits::PLACEHOLDER_REQUESTS_PER_ROUND)];
         let mut started = self.behind_since.take().unwrap_or_else(Instant::now);
         let has_sent_all = self.send_first(job, batch)? == due.len();
         if started.elapsed() > job.args.grace / 2 {
             started = Instant::now();
             warn(
-                "renewing the placeholders takes over half of the grace period; use a longer --grace",
+                "renewing the placeholders takes over half of the grace period; give Rollcall and this command more CPU, or use a longer --grace",
             );
         }
         self.behind_since = (!has_sent_all).then_some(started);
@@ -325,6 +330,15 @@ impl PlaceholderKeeper {
     }
 }
 
+/// Lengthens the leases of a large registry, so that living providers stay listed while a busy host is behind with renewals.
+/// A stopped provider does not wait for this time, because its last lease stays short.
+fn add_reserve(leases: &mut [PlaceholderLease], placeholders: usize) {
+    let reserve = RESERVE_PER_THOUSAND.mul_f64((placeholders / 1_000) as f64);
+    for lease in leases.iter_mut().filter(|it| !it.is_last()) {
+        lease.ttl += reserve.min(RESERVE_MAX);
+    }
+}
+
 pub(super) fn read_list(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<ListedInstance>> {
     let listed = job
         .target
@@ -336,4 +350,29 @@ pub(super) fn read_list(job: &ImportJob<'_>, id: &DataInfoId) -> Fallible<Vec<Li
         })
     });
     Ok(instances.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_placeholders_lengthen_every_lease_but_the_last() {
+        let longest = limits::PLACEHOLDER_GRACE_MAX + limits::PLACEHOLDER_RENEWAL_MAX;
+        for (placeholders, ttl, expected) in [
+            (999, 80, 80),
+            (5_000, 80, 380),
+            (5_000, 1, 1),
+            (1_000_000, longest.as_secs(), 3_560),
+        ] {
+            let mut leases = [PlaceholderLease {
+                service: DataInfoId::new("shop", "", ""),
+                name: "placeholder".to_owned(),
+                instance: Instance::parse("10.0.0.7:80").unwrap(),
+                ttl: Duration::from_secs(ttl),
+            }];
+            add_reserve(&mut leases, placeholders);
+            assert_eq!(leases[0].ttl.as_secs(), expected);
+        }
+    }
 }
