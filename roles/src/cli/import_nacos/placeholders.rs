@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use super::Fallible;
 use super::catalog::{NacosCatalog, label};
-use super::job::{ImportJob, in_parallel_for, rows, text};
+use super::job::{ImportJob, in_parallel, in_parallel_for, rows, text};
 use super::tally::ItemKind;
 use super::target::{id_in, query, service_query};
 use crate::cli::admin_commands::escaped;
@@ -27,8 +27,8 @@ use crate::cli::output::{report, warn};
 /// The least age of the catalog that causes a warning.
 const SLOW_AGE_MIN: Duration = Duration::from_secs(5);
 /// For how long a round starts reads of changed lists.
-const READ_TIME_MAX: Duration = Duration::from_millis(500);
-/// For how long it starts leases. This is longer, because each list can end placeholders.
+const READ_TIME_MAX: Duration = Duration::from_secs(1);
+/// For how long it starts leases.
 const SEND_TIME_MAX: Duration = Duration::from_secs(1);
 /// The time between two searches for changed lists while leases are waiting. Each search lists all services.
 const BUSY_SEARCH_INTERVAL: Duration = Duration::from_secs(4);
@@ -116,7 +116,10 @@ impl PlaceholderKeeper {
         add_reserve(&mut due, self.mirror.placeholder_count());
         let batch = &due[..due.len().min(limits::PLACEHOLDER_REQUESTS_PER_ROUND)];
         let mut started = self.behind_since.take().unwrap_or_else(Instant::now);
-        let has_sent_all = self.send_first(job, batch)? == due.len();
+        let before = self.progress();
+        let sent = self.send_first(job, batch);
+        let read = read.and(self.confirm_losses(job, &before));
+        let has_sent_all = sent? == due.len();
         if started.elapsed() > job.args.grace / 2 {
             started = Instant::now();
             warn(
@@ -125,6 +128,20 @@ impl PlaceholderKeeper {
         }
         self.behind_since = (!has_sent_all).then_some(started);
         read.map(|()| catalog.is_some() && has_sent_all)
+    }
+
+    /// Reads the lists of newly lost instances at once. During a switch, a client may have arrived in a list that is still unread.
+    fn confirm_losses(&mut self, job: &ImportJob<'_>, before: &MoveProgress) -> Fallible {
+        let services = services_with_new_losses(before, &self.progress());
+        for (id, listed) in in_parallel(&services, |id| read_list(job, id)) {
+            // A service whose name Rollcall refuses has no list.
+            match listed {
+                Ok(listed) => drop(self.mirror.on_rollcall(Clock::monotonic(), id, &listed)),
+                Err(error) if error.is_transient() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(())
     }
 
     fn on_catalog(&mut self, job: &ImportJob<'_>, catalog: &NacosCatalog) {
@@ -330,6 +347,16 @@ impl PlaceholderKeeper {
     }
 }
 
+fn services_with_new_losses(before: &MoveProgress, after: &MoveProgress) -> Vec<DataInfoId> {
+    let added = after
+        .lost
+        .iter()
+        .filter(|it| before.lost.binary_search(it).is_err());
+    let mut services = Vec::from_iter(added.map(|(id, _)| id.clone()));
+    services.dedup();
+    services
+}
+
 /// Lengthens the leases of a large registry, so that living providers stay listed while a busy host is behind with renewals.
 /// A stopped provider does not wait for this time, because its last lease stays short.
 fn add_reserve(leases: &mut [PlaceholderLease], placeholders: usize) {
@@ -357,6 +384,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_service_with_a_new_loss_is_read_again_and_only_once() {
+        let id = |name| DataInfoId::new(name, "", "");
+        let lost = |name, address: &str| (id(name), address.parse().expect("an address"));
+        let before = MoveProgress {
+            lost: vec![lost("cart", "10.0.0.7:80")],
+            ..MoveProgress::default()
+        };
+        let mut after = before.clone();
+        after
+            .lost
+            .extend([lost("shop", "10.0.0.7:80"), lost("shop", "10.0.0.8:80")]);
+        assert_eq!(services_with_new_losses(&before, &after), [id("shop")]);
+    }
+
+    #[test]
     fn many_placeholders_lengthen_every_lease_but_the_last() {
         let longest = limits::PLACEHOLDER_GRACE_MAX + limits::PLACEHOLDER_RENEWAL_MAX;
         for (placeholders, ttl, expected) in [
@@ -368,7 +410,7 @@ mod tests {
             let mut leases = [PlaceholderLease {
                 service: DataInfoId::new("shop", "", ""),
                 name: "placeholder".to_owned(),
-                instance: Instance::parse("10.0.0.7:80").unwrap(),
+                instance: Instance::parse("10.0.0.7:80").expect("an instance"),
                 ttl: Duration::from_secs(ttl),
             }];
             add_reserve(&mut leases, placeholders);

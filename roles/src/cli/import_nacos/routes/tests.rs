@@ -122,6 +122,6 @@ fn a_garbled_response_is_an_error() {
 
 #[test]
 fn the_error_for_the_console_of_nacos_3_names_the_right_port() {
-    let error = State.interpret(V1, 500, b"").unwrap_err();
+    let error = State.interpret(V1, 500, b"").expect_err("a refusal");
     assert!(error.contains("the clients' port"), "{error}");
 }
