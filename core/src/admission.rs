@@ -9,7 +9,7 @@
 //! - The time that other nodes take to finish this core's writes limits how many are in progress (`window`).
 //!
 //! If a single peer keeps the window full, the registrations that would not wait for it overtake the others
-//! (`lagging_peer`).
+//! (`peer_demand`).
 //!
 //! Clients take turns in the queue (`waiting`). A request is refused late, because an early refusal
 //! would only cause an early retry.
@@ -18,8 +18,8 @@
 //! [`AdmissionControl::try_start`] or else to [`AdmissionControl::hold`], and then carries out the
 //! decisions of [`AdmissionControl::release`] and [`AdmissionControl::overtake`].
 
-mod lagging_peer;
 mod late_clients;
+mod peer_demand;
 mod request;
 mod turn_budget;
 mod waiting;
@@ -31,9 +31,8 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::support::tables::Seed;
 
-pub use lagging_peer::LaggingPeer;
-use lagging_peer::PeerDemand;
 use late_clients::LateClients;
+pub use peer_demand::{PeerDemand, PeerDemands};
 pub use request::{AdmissionDecision, RequestSource, RequestTraits, WorkClass};
 use turn_budget::TurnBudget;
 use waiting::WaitingRequests;
@@ -285,9 +284,9 @@ impl<T> AdmissionControl<T> {
     /// their confirmations would not wait for it.
     ///
     /// `ring_hash_of` decodes a request to find its service, so only a core with time to spare does this.
-    pub fn overtake<'a>(
+    pub fn overtake<P: PeerDemands>(
         &mut self,
-        find_peer: impl FnOnce() -> Option<LaggingPeer<'a>>,
+        find_peer: impl FnOnce() -> Option<P>,
         ring_hash_of: impl FnMut(&T) -> Option<u64>,
         out: &mut Vec<AdmissionDecision<T>>,
     ) {

@@ -5,6 +5,7 @@ pub mod digest;
 pub mod exchange;
 pub mod fence;
 pub mod handshakes;
+pub mod lagging_peer;
 pub mod link;
 pub mod load;
 pub mod peer_message;

@@ -26,7 +26,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::admission::{LaggingPeer, WorkProgress};
+use crate::admission::WorkProgress;
+use crate::cluster::lagging_peer::LaggingPeer;
 use crate::cluster::link::PeerProtocols;
 use crate::cluster::peer_message::RetainedPuts;
 use crate::cluster::slots::SlotTable;

@@ -1,6 +1,7 @@
 //! Registrations that overtake those for a lagging peer.
 
 use super::*;
+use crate::cluster::lagging_peer::LaggingPeer;
 use crate::cluster::slots::assigner::TargetAssignment;
 use crate::cluster::slots::{Slot, SlotTable};
 use crate::model::names::NodeId;

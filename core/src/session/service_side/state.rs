@@ -3,7 +3,7 @@
 use crate::auth::AccessKey;
 use std::time::Duration;
 
-use crate::admission::LaggingPeer;
+use crate::cluster::lagging_peer::LaggingPeer;
 use crate::cluster::peer_message::RetainedPuts;
 use crate::machine::{Instant, Now};
 use crate::meta::{overrides, time_scale};

@@ -16,7 +16,8 @@ use rollcall_core::protocol::nacos::{Instance, NacosService, ServiceSettings};
 use serde_json::Value;
 
 use super::clients::{ClientIndex, UNREAD_CLIENTS};
-use super::job::{ImportJob, in_parallel, rows, text};
+use super::fields::{rows, text};
+use super::job::{ImportJob, in_parallel};
 use super::routes::NacosRoute;
 use super::tally::ItemKind;
 use super::{Fallible, StatusError};

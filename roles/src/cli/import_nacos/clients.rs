@@ -14,7 +14,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::catalog::{SourceService, label, missing, required, unless_refused};
-use super::job::{ImportJob, in_parallel, rows};
+use super::fields::rows;
+use super::job::{ImportJob, in_parallel};
+use super::location::InstanceLocation;
 use super::routes::NacosRoute;
 use super::{Fallible, StatusError};
 use crate::cli::output::warn;
@@ -31,14 +33,6 @@ const SEARCH_PACE: ClientPace = ClientPace {
 pub(super) const UNREAD_CLIENTS: &str = "some clients";
 const FROZEN: &str = "pushEnabled is false in Nacos, which freezes its lists";
 const ADVICE: &str = "set it to true, and stop the UDP pushes with pushVersion=java:99.0.0 and the same for go, python, c and csharp";
-
-/// What identifies an instance of a service in every list of Nacos.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct InstanceLocation {
-    cluster: String,
-    ip: String,
-    port: u16,
-}
 
 /// When known clients are read again, and how many of them at a time.
 #[derive(Clone, Copy)]
@@ -65,16 +59,6 @@ pub(super) struct ClientIndex {
     has_warned: bool,
     /// The instances that the frozen catalog lacks. Each has caused a warning.
     added: BTreeSet<String>,
-}
-
-impl InstanceLocation {
-    pub(super) fn of(instance: &Instance) -> Self {
-        Self {
-            cluster: instance.cluster.clone(),
-            ip: instance.ip.clone(),
-            port: instance.port,
-        }
-    }
 }
 
 impl ClientIndex {

@@ -11,7 +11,8 @@ use std::time::Instant;
 use rollcall_base::runtime::near_matches;
 use rollcall_core::limits;
 
-use super::job::{ImportJob, in_parallel, rows, text};
+use super::fields::{rows, text};
+use super::job::{ImportJob, in_parallel};
 use super::tally::{CopyOutcome, ItemKind::Config};
 use super::{Fallible, StatusError};
 use crate::cli::admin_commands::escaped;

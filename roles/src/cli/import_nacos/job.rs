@@ -1,7 +1,7 @@
 //! What the tasks of an import share: both registries, the ledger and the results.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -11,6 +11,7 @@ use rollcall_core::migration::ledger::{CopyMark, ImportLedger, STORAGE_GROUP, fi
 use rollcall_core::model::names::DataInfoId;
 use serde_json::Value;
 
+use super::lock::locked;
 use super::source::NacosSource;
 use super::tally::{ImportTally, ItemKind};
 use super::target::ImportTarget;
@@ -120,11 +121,6 @@ fn item(kind: ItemKind, name: &str) -> u64 {
     fingerprint(&[&(kind as u8).to_string(), name])
 }
 
-/// Locks a mutex. A panic ends the process, so none stays poisoned.
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Works on several items at a time, and returns each with its result. No further item starts once a server is unavailable.
 pub(super) fn in_parallel<T: Sync, R: Send>(
     items: &[T],
@@ -157,18 +153,6 @@ pub(super) fn in_parallel_for<T: Sync, R: Send>(
         }
     });
     results.into_inner().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// A JSON string. Nacos writes an empty one as null, or omits it.
-pub(super) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-/// A JSON array. Anything else is an error, because an empty list would delete the copies.
-pub(super) fn rows(value: &Value) -> Fallible<&Vec<Value>> {
-    value
-        .as_array()
-        .ok_or_else(|| StatusError::Refused("unexpected response: a list is missing".to_owned()))
 }
 
 #[cfg(test)]

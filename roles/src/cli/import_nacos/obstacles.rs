@@ -3,7 +3,8 @@
 use rollcall_core::{auth, limits};
 
 use super::catalog::NacosCatalog;
-use super::job::{ImportJob, rows, text};
+use super::fields::{rows, text};
+use super::job::ImportJob;
 use super::{Fallible, tokens};
 
 const FROZEN: &str = "pushEnabled is false in Nacos, which freezes the health, offline states, weights and metadata in its lists; \

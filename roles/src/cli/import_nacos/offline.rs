@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 
 use super::Fallible;
 use super::catalog::{NacosCatalog, label};
-use super::job::{ImportJob, rows, text};
+use super::fields::{rows, text};
+use super::job::ImportJob;
 use super::placeholders::read_list;
 use super::tally::{CopyOutcome, ItemKind::Offline};
 use super::target::{id_in, service_query};

@@ -18,7 +18,8 @@ use serde_json::Value;
 
 use super::Fallible;
 use super::catalog::{NacosCatalog, label};
-use super::job::{ImportJob, in_parallel, in_parallel_for, rows, text};
+use super::fields::{rows, text};
+use super::job::{ImportJob, in_parallel, in_parallel_for};
 use super::tally::ItemKind;
 use super::target::{id_in, query, service_query};
 use crate::cli::admin_commands::escaped;

@@ -10,7 +10,8 @@ use serde_json::json;
 
 use super::catalog::NacosCatalog;
 use super::comparison::{ListComparison, ListPair, ListVerdict, SETTLING_TIME_MAX};
-use super::job::{ImportJob, in_parallel, rows};
+use super::fields::rows;
+use super::job::{ImportJob, in_parallel};
 use super::placeholders::read_list;
 use super::progress::{REPORT_INTERVAL, abridged};
 use super::target::id_in;

@@ -11,7 +11,8 @@ use rollcall_core::protocol::http::parameters::decode_segment;
 use rollcall_core::protocol::nacos::PUBLIC_NAMESPACE;
 use serde_json::Value;
 
-use super::job::{locked, rows, text};
+use super::fields::{rows, text};
+use super::lock::locked;
 use super::routes::{NacosRoute, SourceApi, is_partial};
 use super::{Fallible, ImportNacosArgs, StatusError};
 

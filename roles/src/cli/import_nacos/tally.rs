@@ -9,7 +9,7 @@ use rollcall_core::limits;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::job::locked;
+use super::lock::locked;
 use super::{Fallible, ImportNacosArgs, StatusError};
 use crate::cli::output::{Output, report, warn};
 

@@ -9,7 +9,8 @@ use rollcall_core::model::names::DataInfoId;
 use serde_json::{Value, json};
 
 use super::Fallible;
-use super::job::{locked, rows, text};
+use super::fields::{rows, text};
+use super::lock::locked;
 use crate::cli::admin_commands::escaped;
 use crate::cli::client::CommandClient;
 use crate::cli::shell::Nodes;

@@ -9,7 +9,8 @@ use rollcall_io::clock::Clock;
 use serde_json::Value;
 
 use super::Fallible;
-use super::job::{ImportJob, rows};
+use super::fields::rows;
+use super::job::ImportJob;
 
 /// With tokens of this lifetime, clients log in again while their placeholders last.
 const SHORT_TTL_MAX: Duration = Duration::from_secs(60);

@@ -9,7 +9,8 @@ use rollcall_core::migration::ledger::CopyMark;
 use rollcall_core::migration::permissions::UserPatterns;
 use serde_json::{Value, json};
 
-use super::job::{ImportJob, rows, text};
+use super::fields::{rows, text};
+use super::job::ImportJob;
 use super::routes::NacosRoute;
 use super::tally::{CopyOutcome, ItemKind::User};
 use super::{Fallible, StatusError};

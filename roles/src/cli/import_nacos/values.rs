@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 
 use super::Fallible;
 use super::catalog::NacosCatalog;
-use super::job::{ImportJob, in_parallel, text};
+use super::fields::text;
+use super::job::{ImportJob, in_parallel};
 use super::tally::{CopyOutcome, ItemKind};
 
 /// An id and its value in Nacos, if it has one.

@@ -10,7 +10,8 @@ use serde_json::json;
 
 use super::catalog::CatalogReader;
 use super::comparison::{BOTH_SIDES_WAIT, ListComparison};
-use super::job::{ImportJob, rows, text};
+use super::fields::{rows, text};
+use super::job::ImportJob;
 use super::offline::OfflineCopier;
 use super::readiness::compare_lists;
 use super::tally::ItemKind;

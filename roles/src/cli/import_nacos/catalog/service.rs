@@ -16,8 +16,9 @@ use serde_json::Value;
 
 use super::{SourceService, label, missing, required};
 use crate::cli::import_nacos::Fallible;
-use crate::cli::import_nacos::clients::InstanceLocation;
-use crate::cli::import_nacos::job::{ImportJob, rows, text};
+use crate::cli::import_nacos::fields::{rows, text};
+use crate::cli::import_nacos::job::ImportJob;
+use crate::cli::import_nacos::location::InstanceLocation;
 use crate::cli::import_nacos::routes::NacosRoute;
 use crate::cli::import_nacos::tally::ItemKind;
 

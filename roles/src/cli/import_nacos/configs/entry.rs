@@ -10,7 +10,9 @@ use rollcall_core::migration::ledger::{CopyMark, CopyStep, fingerprint};
 use rollcall_core::migration::{self, mapping};
 use serde_json::{Value, json};
 
-use crate::cli::import_nacos::job::{ImportJob, locked, text};
+use crate::cli::import_nacos::fields::text;
+use crate::cli::import_nacos::job::ImportJob;
+use crate::cli::import_nacos::lock::locked;
 use crate::cli::import_nacos::routes::NacosRoute;
 use crate::cli::import_nacos::tally::{CopyOutcome, ItemKind::Config};
 use crate::cli::import_nacos::target::query;

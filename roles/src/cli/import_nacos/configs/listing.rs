@@ -10,7 +10,8 @@ use serde_json::Value;
 use super::entry::{EntryName, namespace_of};
 use super::schedule::{EntryListing, ListedEntry};
 use crate::cli::import_nacos::Fallible;
-use crate::cli::import_nacos::job::{ImportJob, in_parallel, rows, text};
+use crate::cli::import_nacos::fields::{rows, text};
+use crate::cli::import_nacos::job::{ImportJob, in_parallel};
 use crate::cli::import_nacos::routes::NacosRoute;
 use crate::cli::import_nacos::tally::{CopyOutcome, ItemKind::Config};
 

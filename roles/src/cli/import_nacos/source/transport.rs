@@ -13,7 +13,7 @@ use ureq::tls::{PemItem, TlsConfig, parse_pem};
 use ureq::{Agent, Body, RequestBuilder};
 
 use super::NacosLogin;
-use crate::cli::import_nacos::job::locked;
+use crate::cli::import_nacos::lock::locked;
 use crate::cli::import_nacos::routes::is_unknown_path;
 use crate::cli::import_nacos::{Fallible, ImportNacosArgs, StatusError};
 

@@ -5,19 +5,10 @@
 
 use std::time::Duration;
 
-use crate::cluster::slots::{Slot, SlotRow, SlotTable};
+use super::slots::{Slot, SlotRow, SlotTable};
+use crate::admission::{PeerDemand, PeerDemands};
 use crate::limits;
 use crate::model::names::NodeId;
-
-/// What a registration asks of the lagging peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum PeerDemand {
-    Nothing,
-    /// The peer stores a copy, which no one waits for.
-    Copy,
-    /// More than it can do at present.
-    TooMuch,
-}
 
 /// A peer that confirms registrations far later than all other nodes.
 #[derive(Debug)]
@@ -52,8 +43,10 @@ impl<'a> LaggingPeer<'a> {
             lag,
         })
     }
+}
 
-    pub(super) fn demand_of(&self, ring_hash: u64) -> PeerDemand {
+impl PeerDemands for LaggingPeer<'_> {
+    fn demand_of(&self, ring_hash: u64) -> PeerDemand {
         let row = self.table.row(self.table.count().slot_of(ring_hash));
         let is_awaited = self.suspects.iter().all(|&it| awaits(row, it));
         if row.holders().all(|it| !self.suspects.contains(&it)) {
