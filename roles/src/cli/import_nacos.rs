@@ -1,13 +1,11 @@
 //! `rollcall import-nacos`: copies the data of a running Nacos, once or continuously.
 
 mod catalog;
-mod clients;
 mod comparison;
 mod configs;
 mod fields;
 mod follow;
 mod job;
-mod location;
 mod lock;
 mod obstacles;
 mod offline;

@@ -3,6 +3,8 @@
 //! One request per namespace, the overview, has all instances. The details of a service are read when it is new or has changed,
 //! and otherwise at a fixed rate, so neither the load on Nacos nor the age of the lists grows with the number of services.
 
+mod clients;
+mod location;
 mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,13 +17,13 @@ use rollcall_core::protocol::nacos::tools::{grouped_name, namespace_name};
 use rollcall_core::protocol::nacos::{Instance, NacosService, ServiceSettings};
 use serde_json::Value;
 
-use super::clients::{ClientIndex, UNREAD_CLIENTS};
 use super::fields::{rows, text};
 use super::job::{ImportJob, in_parallel};
 use super::routes::NacosRoute;
 use super::tally::ItemKind;
 use super::{Fallible, StatusError};
 
+use clients::{ClientIndex, UNREAD_CLIENTS};
 use service::{ServiceOverview, TrackedService};
 
 /// The time between two rounds, for each request that every round sends.

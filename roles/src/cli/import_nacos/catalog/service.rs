@@ -14,11 +14,11 @@ use rollcall_core::protocol::nacos::{Instance, NacosService, ServiceSettings};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::location::InstanceLocation;
 use super::{SourceService, label, missing, required};
 use crate::cli::import_nacos::Fallible;
 use crate::cli::import_nacos::fields::{rows, text};
 use crate::cli::import_nacos::job::ImportJob;
-use crate::cli::import_nacos::location::InstanceLocation;
 use crate::cli::import_nacos::routes::NacosRoute;
 use crate::cli::import_nacos::tally::ItemKind;
 

@@ -13,12 +13,12 @@ use rollcall_core::protocol::nacos::{Instance, NacosService};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::catalog::{SourceService, label, missing, required, unless_refused};
-use super::fields::rows;
-use super::job::{ImportJob, in_parallel};
 use super::location::InstanceLocation;
-use super::routes::NacosRoute;
-use super::{Fallible, StatusError};
+use super::{SourceService, label, missing, required, unless_refused};
+use crate::cli::import_nacos::fields::rows;
+use crate::cli::import_nacos::job::{ImportJob, in_parallel};
+use crate::cli::import_nacos::routes::NacosRoute;
+use crate::cli::import_nacos::{Fallible, StatusError};
 use crate::cli::output::warn;
 
 /// A client connects before it registers, so a new one is read again after this time.
