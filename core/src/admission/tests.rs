@@ -209,6 +209,22 @@ fn flooding_clients_cost_a_light_client_nothing() {
 }
 
 #[test]
+fn a_client_with_two_requests_does_not_wait_for_all_that_flood() {
+    let mut control = control();
+    for client in (1..=100).cycle().take(10_000) {
+        assert_eq!(control.hold(at(0), registration(client), client), Ok(()));
+    }
+    for ms in 1..=5 {
+        release(&mut control, at(ms), unconfirmed(0));
+    }
+    for _ in 0..2 {
+        assert_eq!(control.hold(at(6), registration(0), 0), Ok(()));
+    }
+
+    assert!(release(&mut control, at(6), unconfirmed(0)).contains(&Start(0)));
+}
+
+#[test]
 fn a_core_recovers_within_three_seconds() {
     let mut core = SlowCore::new();
     core.offer(2_500, 200, 20);

@@ -1,6 +1,6 @@
 //! The waiting requests of one class, and the order in which their sources are served.
 //!
-//! Each source stands in one of four lines. An SDK mostly waits for each response, so it has a single
+//! Each source stands in one of five lines. An SDK mostly waits for each response, so it has a single
 //! request and stands in a short line. A client that floods has several, and stands behind its like.
 
 use std::cell::OnceCell;
@@ -17,17 +17,22 @@ enum Line {
     Urgent,
     /// Sources that had no waiting request before this one.
     Single,
+    /// Those of them that have sent further requests. The first one starts from here, because all could
+    /// expire before their source has reached the front of `Backlog`.
+    Burst,
     Backlog,
     /// Sources with only stale handshakes. They are served when no other waits, the newest first.
     Stale,
 }
 
-/// The order in which the first three lines are served. None can starve another.
-const SCHEDULE: [Line; 6] = [
+/// The order in which the first four lines are served. None can starve another.
+const SCHEDULE: [Line; 8] = [
     Line::Urgent,
     Line::Single,
+    Line::Burst,
     Line::Urgent,
     Line::Single,
+    Line::Burst,
     Line::Urgent,
     Line::Backlog,
 ];
@@ -62,7 +67,7 @@ pub(super) struct SourceVisit {
 
 #[derive(Debug, Default)]
 struct Lines {
-    entries: [VecDeque<(RequestSource, u64)>; 4],
+    entries: [VecDeque<(RequestSource, u64)>; 5],
     last_ticket: u64,
     /// The position in `SCHEDULE`.
     cursor: usize,
@@ -172,11 +177,14 @@ impl<T> WaitingRequests<T> {
                 continue;
             }
             if queue.line == Line::Single && queue.requests.len() > 1 {
-                self.lines.join(Line::Backlog, source, queue);
+                self.lines.join(Line::Burst, source, queue);
                 self.lines.repeat();
                 continue;
             }
-            let room = room.min(limits::ADMISSION_STARTS_PER_CLIENT as u64);
+            let room = match queue.line {
+                Line::Burst => 1,
+                _ => room.min(limits::ADMISSION_STARTS_PER_CLIENT as u64),
+            };
             let visit = queue.serve(room, cutoff, &mut self.totals, out);
             if queue.requests.is_empty() {
                 self.sources.remove(&source);
