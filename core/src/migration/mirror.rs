@@ -356,7 +356,9 @@ impl Mirror {
                         instance: it.instance.clone(),
                         ttl,
                     };
-                    due.push((it.sent_at, lease));
+                    // A switch replaces thousands of placeholders, which their clients' registrations already hide.
+                    let is_hidden = service.moved.contains(&it.address);
+                    due.push(((it.sent_at, is_hidden), lease));
                 }
             }
             for name in unsent {
@@ -364,7 +366,7 @@ impl Mirror {
             }
         }
         self.forget_oldest_lost();
-        due.sort_by_key(|(sent_at, _)| *sent_at);
+        due.sort_by_key(|(urgency, _)| *urgency);
         due.into_iter().map(|(_, lease)| lease).collect()
     }
 

@@ -134,6 +134,21 @@ fn an_address_is_lost_from_the_end_of_its_last_placeholder_until_it_registers() 
 }
 
 #[test]
+fn the_placeholder_of_a_stopped_provider_ends_before_that_of_a_moved_one() {
+    for stopped in ["10.0.0.1:79", "10.0.0.1:81"] {
+        let mut mirror = Mirror::new(GRACE);
+        round(&mut mirror, 0, &[HOST, stopped]);
+        round(&mut mirror, 1, &[]);
+        mirror.on_rollcall(at(50), &shop(), &[listed(false)]);
+
+        let due = mirror.due(at(50));
+
+        assert!(due.len() == 2 && due[0].is_last());
+        assert_eq!(due[1].instance.port, 80);
+    }
+}
+
+#[test]
 fn the_copy_of_a_persistent_instance_has_not_moved() {
     let (mut mirror, mut copy) = (Mirror::new(GRACE), listed(false));
     copy.instance.ephemeral = false;
