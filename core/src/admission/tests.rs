@@ -221,7 +221,9 @@ fn a_client_with_two_requests_does_not_wait_for_all_that_flood() {
         assert_eq!(control.hold(at(6), registration(0), 0), Ok(()));
     }
 
-    assert!(release(&mut control, at(6), unconfirmed(0)).contains(&Start(0)));
+    let decisions = release(&mut control, at(6), unconfirmed(0));
+
+    assert_eq!(decisions.iter().filter(|&it| *it == Start(0)).count(), 2);
 }
 
 #[test]

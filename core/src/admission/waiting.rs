@@ -17,8 +17,8 @@ enum Line {
     Urgent,
     /// Sources that had no waiting request before this one.
     Single,
-    /// Those of them that have sent further requests. The first one starts from here, because all could
-    /// expire before their source has reached the front of `Backlog`.
+    /// Those of them that have sent further requests. These could all expire before their source has reached
+    /// the front of `Backlog`. So a few requests start from here, or else the first of many.
     Burst,
     Backlog,
     /// Sources with only stale handshakes. They are served when no other waits, the newest first.
@@ -181,8 +181,10 @@ impl<T> WaitingRequests<T> {
                 self.lines.repeat();
                 continue;
             }
+            let is_short_burst = queue.line == Line::Burst
+                && queue.requests.len() <= limits::ADMISSION_SHORT_BURST_MAX;
             let room = match queue.line {
-                Line::Burst => 1,
+                Line::Burst if !is_short_burst => 1,
                 _ => room.min(limits::ADMISSION_STARTS_PER_CLIENT as u64),
             };
             let visit = queue.serve(room, cutoff, &mut self.totals, out);
@@ -190,6 +192,8 @@ impl<T> WaitingRequests<T> {
                 self.sources.remove(&source);
             } else if queue.deregistrations > 0 {
                 self.lines.join(Line::Urgent, source, queue);
+            } else if is_short_burst {
+                self.lines.join(Line::Burst, source, queue);
             } else {
                 self.lines.join(Line::Backlog, source, queue);
             }

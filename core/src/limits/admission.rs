@@ -42,6 +42,8 @@ pub const ADMISSION_STARTS_MIN: u64 = 16;
 pub const ADMISSION_STARTS_AFTER_SLEEP: u64 = 256;
 /// Number of one client's waiting requests that start before the next client's.
 pub const ADMISSION_STARTS_PER_CLIENT: usize = 8;
+/// A client that has just sent at most this many requests is served ahead of those with a standing backlog.
+pub const ADMISSION_SHORT_BURST_MAX: usize = 4;
 /// A core has as many registrations in progress as their owners confirm in this time.
 pub const ADMISSION_REGISTRATION_TIME: Duration = Duration::from_millis(600);
 /// It may have this many more, so that a burst on an idle core can begin.
