@@ -155,7 +155,10 @@ impl EntrySchedule {
         }
         self.reviewed_at = Some(now);
         let old = self.reviews.iter_mut().filter(|(name, it)| {
-            self.listing.covers(name) && it.is_older_than(REVIEW_AGE_MIN, now)
+            // A new entry is due anyway.
+            it.read_at.is_some()
+                && self.listing.covers(name)
+                && it.is_older_than(REVIEW_AGE_MIN, now)
         });
         let mut old = Vec::from_iter(old.map(|(_, review)| review));
         old.sort_by_key(|it| it.read_at);
