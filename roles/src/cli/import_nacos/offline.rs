@@ -144,7 +144,10 @@ impl OfflineCopier {
         }
         (self.compared, self.has_pins) = (None, false);
         let (overrides, mut resolved) = (read_overrides(job)?, self.differing.clone());
-        let dropped = overrides.keys().filter(|it| !enabled.contains_key(it));
+        let was_read = |id: &DataInfoId| catalog.is_none_or(|it| it.has_namespace_of(id));
+        let dropped = overrides
+            .keys()
+            .filter(|it| !enabled.contains_key(it) && was_read(&it.0));
         for at in enabled.keys().chain(dropped) {
             let name = format!("{} at {}", label(&at.0), at.1);
             let mark = job
